@@ -16,11 +16,24 @@ import (
 type Gap struct {
 	What   string // completes "the doctor could not see …"
 	Remedy string
+	kind   gapKind
 }
 
+// gapKind determines which evidence shows that a gap hides no loss.
+type gapKind int
+
+const (
+	gapOpen     gapKind = iota // there is no such evidence
+	gapAccounts                // accounts above maxAccounts in which the messages are not published
+	gapPeers                   // servers of the cluster that are not in --monitor
+	gapStreams                 // the streams of the user's account
+)
+
 // addGap records a gap, and lists it in Unseen.
-func (s *Snapshot) addGap(what, remedy string) {
-	s.Gaps = append(s.Gaps, Gap{what, remedy})
+func (s *Snapshot) addGap(what, remedy string) { s.addGapOf(gapOpen, what, remedy) }
+
+func (s *Snapshot) addGapOf(kind gapKind, what, remedy string) {
+	s.Gaps = append(s.Gaps, Gap{What: what, Remedy: remedy, kind: kind})
 	s.Unseen = append(s.Unseen, what+"; "+remedy)
 }
 
@@ -63,22 +76,22 @@ func (d *diagnosis) checkAbsence() {
 func (d *diagnosis) findGaps() []Gap {
 	s, probe := d.current, d.probe()
 	if s.OwnAccountOnly && d.account != s.Account {
-		return []Gap{{"the clients of that account", seeAllAccounts}}
+		return []Gap{{What: "the clients of that account", Remedy: seeAllAccounts}}
 	}
 	if probe != nil && probe.Nobody || s.TracesEndNowhere() {
 		return nil // the server itself has found no receiver
 	}
 	gaps := slices.Concat(s.Gaps, d.gaps, d.leafGaps(), d.subscriptionGaps())
-	if len(d.streams) == 0 && (probe != nil || len(s.Traces) > 0) {
+	if len(d.streams) == 0 && (probe != nil || len(s.Tracing.Traces) > 0) {
 		receiver := cmp.Or(s.tracedReceiver(), "the receiver of the probe message")
-		return append(gaps, Gap{receiver, seeAllAccounts})
+		return append(gaps, Gap{What: receiver, Remedy: seeAllAccounts})
 	}
-	if s.OwnAccountOnly && len(s.Traces) == 0 {
+	if s.OwnAccountOnly && len(s.Tracing.Traces) == 0 {
 		if s.Account != globalAccount { // the global account has no imports or exports
-			gaps = append(gaps, Gap{"whether the messages pass to another account", seeAllAccounts + "; or use --probe"})
+			gaps = append(gaps, Gap{What: "whether the messages pass to another account", Remedy: seeAllAccounts + "; or use --probe"})
 		}
 		if s.InCluster {
-			gaps = append(gaps, Gap{"whether all servers have answered", seeAllAccounts + "; or use --probe"})
+			gaps = append(gaps, Gap{What: "whether all servers have answered", Remedy: seeAllAccounts + "; or use --probe"})
 		}
 	}
 	return gaps
@@ -93,8 +106,7 @@ func (d *diagnosis) leafGaps() (gaps []Gap) {
 				return s.Name == leaf.Name && slices.ContainsFunc(s.Leafs, func(back Leaf) bool { return back.Name == server.Name && len(d.targets[back.Account]) > 0 })
 			})
 			if !isSeen && slices.ContainsFunc(leaf.Subjects, func(subject string) bool { return d.arrivesAs(leaf.Account, subject) != "" }) {
-				gaps = append(gaps, Gap{"the clients of the leaf node " + shortServerName(leaf.Name) + ", which has subscribed to it",
-					"run this command with that server, or add it to --monitor and leave out --account"})
+				gaps = append(gaps, Gap{What: "the clients of the leaf node " + shortServerName(leaf.Name) + ", which has subscribed to it", Remedy: "run this command with that server, or add it to --monitor and leave out --account"})
 			}
 		}
 	}
@@ -106,7 +118,7 @@ func (d *diagnosis) subscriptionGaps() []Gap {
 	for _, server := range d.current.Servers {
 		for i := range server.Clients {
 			if c := &server.Clients[i]; c.Stop == nil && len(c.Subs) < c.NumSubs && len(d.targets[c.account()]) > 0 {
-				return []Gap{{"all subscriptions of " + c.name(), "use --probe"}}
+				return []Gap{{What: "all subscriptions of " + c.name(), Remedy: "use --probe"}}
 			}
 		}
 	}
@@ -116,7 +128,7 @@ func (d *diagnosis) subscriptionGaps() []Gap {
 // LacksReceiver reports whether the diagnosis of the snapshot would depend on a client that is not in it: there
 // is no subscriber, or one has not reconnected. The caller should then look closer.
 func (s *Snapshot) LacksReceiver(subject, account string) bool {
-	return slices.ContainsFunc(Diagnose(subject, account, s, nil).Findings, func(f Finding) bool {
+	return slices.ContainsFunc(examine(subject, account, s, nil).report.Findings, func(f Finding) bool {
 		return f.Kind == kindNobody || f.Kind == kindUnknown || f.Kind == kindGone && f.Level > Note
 	})
 }

@@ -47,7 +47,7 @@ func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
 		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+", and the rules of mappings; "+seeAllAccounts)
 		s.noteUnseenServers()
 	case s.Servers[0].query == nil:
-		s.addGap("the streams and accounts", "check that this user may publish to $SYS.REQ.SERVER.>, or try again with a longer --timeout")
+		s.addGap("the streams and accounts", "log in as a user of the system account who may publish to $SYS.REQ.SERVER.>, or pass each server to --monitor; on a slow link, pass a longer --timeout")
 		fallthrough
 	default:
 		s.SystemAccount, s.Account = cmp.Or(s.SystemAccount, s.Account), ""
@@ -69,10 +69,11 @@ func briefly(ctx context.Context, f func(context.Context)) {
 // answer is a server's answer to a monitoring request over NATS.
 type answer struct {
 	Server struct {
-		ID       string `json:"id"`
-		Name     string `json:"name"`
-		Cluster  string `json:"cluster"`
-		Software string `json:"software"` // "" for nats-server
+		ID        string `json:"id"`
+		Name      string `json:"name"`
+		Cluster   string `json:"cluster"`
+		Software  string `json:"software"` // "" for nats-server
+		JetStream bool   `json:"jetstream"`
 	} `json:"server"`
 	Data  json.RawMessage `json:"data"`
 	Error *apiError       `json:"error"`
@@ -202,6 +203,7 @@ func (s *Snapshot) queryOwnAccount(ctx context.Context, ask Ask) {
 			s.addGap(fmt.Sprintf("all clients of %s (%v)", shortServerName(first.Server.Name), err), tryAgain)
 		}
 		server.ID, server.Name, server.Vigil = first.Server.ID, first.Server.Name, first.Server.Software == vigilSoftware
+		server.lacksJetStream = !server.Vigil && !first.Server.JetStream
 		server.config.Name = first.Server.Cluster
 		s.InCluster = s.InCluster || first.Server.Cluster != ""
 		s.add(server)

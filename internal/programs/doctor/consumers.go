@@ -86,7 +86,7 @@ func (d *diagnosis) checkConsumers(stream, subject string, current, previous map
 			continue
 		}
 		if c.standing() == follower { // only the leader knows the requests and the pending messages
-			d.gaps = append(d.gaps, Gap{fmt.Sprintf("the state of %s, whose leader is %s", title, shortServerName(c.Cluster.Leader)), seeAllServers})
+			d.gaps = append(d.gaps, Gap{What: fmt.Sprintf("the state of %s, whose leader is %s", title, shortServerName(c.Cluster.Leader)), Remedy: seeAllServers})
 			continue
 		}
 		d.readers++

@@ -2,29 +2,10 @@ package doctor
 
 //vigil:pure
 
-import (
-	"cmp"
-	"fmt"
-	"slices"
-)
+import "slices"
 
-// diagnosis builds a report. Its methods add findings to it.
-type diagnosis struct {
-	subject  string // the subject to which messages are published
-	account  string // the account in which they are published; "" for any
-	current  *Snapshot
-	previous *Snapshot // nil without an earlier snapshot
-	report   Report
-
-	targets map[string][]string // by account: the subjects with which the messages arrive there
-	gaps    []Gap               // found by the diagnosis, in addition to those of the snapshot
-	shares  []share             // results of the rules that have several
-	checked map[string]bool     // by checkReach
-	owners  owners
-	matched int      // number of subscriptions that get the messages
-	streams []string // names of the streams that store the messages
-	readers int      // number of consumers for the messages; a stream that publishes them again counts as one
-}
+// This file decides whether OK is true. The receivers that the doctor has seen prove nothing about a gap: it may hide a
+// mapping, a permission, or another receiver that is stuck.
 
 // Diagnose reports why subscribers to subject may receive nothing. subject may contain wildcards.
 //
@@ -33,88 +14,83 @@ type diagnosis struct {
 // and SlowSince of the clients in current. To keep these times, pass current as previous in the next
 // call.
 func Diagnose(subject, account string, current, previous *Snapshot) Report {
-	account = cmp.Or(account, current.Account)
-	d := diagnosis{subject: subject, account: account, current: current, previous: previous, report: Report{
-		Time: current.At, Subject: subject, Findings: []Finding{}, Subscribers: []Subscriber{}, Unseen: slices.Clone(current.Unseen),
-	}}
-	d.checked, d.owners = make(map[string]bool), current.findOwners()
-	d.checkServers()
-	if current.ConnectionLoss != "" {
-		// Without a connection, no server lists its clients. The finding below has the reason, so remove
-		// subscribersUnknown, which blames the user's permissions.
-		d.report.Unseen = slices.DeleteFunc(d.report.Unseen, func(unseen string) bool { return unseen == subscribersUnknown })
-		d.add(Finding{Level: Critical, Kind: kindServer, Text: current.ConnectionLoss,
-			Remedy: "check that the server runs and can be reached; other clients have probably lost their connection, too"})
-	}
-	d.findTargets()
-	d.checkSubscribers()
-	d.checkPermissions()
-	d.reportProbe()
-	failedLogins := d.checkDisconnected()
-	d.checkSimilar()
-	d.checkStreams()
-	d.checkStreamReach()
-	d.checkShares()
-	d.checkTraces()
-	d.checkAbsence()
-	d.explainAbsence()
-	d.adviseQueueGroups()
-	// Failed logins come last, because they may have nothing to do with the subject.
-	d.report.Findings = append(d.report.Findings, failedLogins...)
+	d := examine(subject, account, current, previous)
+	d.checkProof()
 	d.finish()
 	return d.report
 }
 
-func (d *diagnosis) add(f Finding) { d.report.Findings = append(d.report.Findings, f) }
-
-// accountSuffix returns the end of a sentence, such as " in account APP". It is "" if the server has no
-// accounts.
-func accountSuffix(account string) string {
-	if account == "" || account == globalAccount {
-		return ""
+// checkProof turns an OK without proof into Unknown. It adds nothing to a report that has a problem already.
+func (d *diagnosis) checkProof() {
+	if slices.ContainsFunc(d.report.Findings, func(f Finding) bool { return f.Level > Note }) {
+		return
 	}
-	return " in account " + printable(account)
-}
-
-// inAccount reports whether the client is in the account in which the messages are published.
-func (d *diagnosis) inAccount(c *Client) bool { return d.account == "" || c.account() == d.account }
-
-// finish sorts the findings and subscribers, the worst first, and sets the summary.
-func (d *diagnosis) finish() {
-	r := &d.report
-	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
-	slices.SortStableFunc(r.Subscribers, func(a, b Subscriber) int {
-		return cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State))
-	})
-	quietCount := 0
-	for _, s := range r.Subscribers {
-		if s.State == quiet {
-			quietCount++
+	d.checkUntraced()
+	for _, gap := range slices.Concat(d.current.Gaps, d.tracedGaps()) {
+		if d.mayHideLoss(gap) {
+			d.addOnce(Finding{Level: Unknown, Kind: kindUnknown, Remedy: gap.Remedy,
+				Text: "no problem was found, but the doctor could not see " + gap.What})
 		}
 	}
-	if quietCount > 0 {
-		r.Unseen = append(r.Unseen, "whether the quiet subscribers still read: nats-server detects a dead client only after minutes; run this command on the server's host with --probe, and the kernel shows a dead host within seconds, but not a stopped program")
+}
+
+func (d *diagnosis) mayHideLoss(gap Gap) bool {
+	switch gap.kind {
+	case gapAccounts:
+		return false
+	case gapPeers:
+		return d.unseenPeerMayReceive()
+	case gapStreams:
+		return len(d.streams) > 0 || d.current.mayHaveStream()
 	}
-	// Without a list of the clients, the result of --probe also shows whether there is a subscriber.
-	subscribersKnown := len(d.current.Servers) > 0 || d.probe() != nil
-	switch {
-	case len(r.Findings) > 0 && r.Findings[0].Level > Note:
-		r.Status, r.Summary = r.Findings[0].Level, r.Findings[0].Text
-	case !subscribersKnown:
-		r.Status, r.Summary = Unknown, "the server did not list the subscribers"
-	case quietCount == 1 && d.matched == 1:
-		r.Summary = "there is a subscriber; nats-server does not report whether it still reads"
-	case quietCount > 0 && quietCount == d.matched:
-		r.Summary = fmt.Sprintf("there are %d subscribers; nats-server does not report whether they still read", d.matched)
-	case quietCount > 0:
-		r.Summary = fmt.Sprintf("there are %d subscribers; nats-server does not report whether %d of them still read", d.matched, quietCount)
-	case d.matched == 1:
-		r.Summary = "there is a subscriber, and no problem was found"
-	case d.matched > 1:
-		r.Summary = fmt.Sprintf("there are %d subscribers, and no problem was found", d.matched)
-	case d.readers > 0:
-		r.Summary = fmt.Sprintf("stream %s stores the messages, and no problem was found", printable(d.streams[0]))
-	default: // only --probe has shown that there is a subscriber
-		r.Summary = "there is at least one subscriber"
+	return true
+}
+
+// tracedGaps returns the receivers in the traces that are in no list of clients.
+func (d *diagnosis) tracedGaps() (gaps []Gap) {
+	if d.matched == 0 && d.readers == 0 {
+		return nil // such a receiver has answered the probe
 	}
+	for _, t := range d.current.Tracing.Traces {
+		if t.imported != "" {
+			gaps = append(gaps, Gap{What: t.imported, Remedy: seeAllAccounts})
+		}
+		hasPlainSubscriber := slices.Contains(t.queues, "")
+		if hasPlainSubscriber && d.current.server(t.serverID) == nil {
+			gaps = append(gaps, Gap{What: "the subscribers at " + shortServerName(t.serverName), Remedy: seeAllServers})
+		}
+	}
+	return gaps
+}
+
+// unseenPeerMayReceive reports whether a server of the cluster that was not queried may have a receiver. Its routes show its
+// subscriptions, unless permissions hide them.
+func (d *diagnosis) unseenPeerMayReceive() bool {
+	var subjects []string // a route does not list the accounts of its subscriptions
+	for _, inAccount := range d.targets {
+		subjects = append(subjects, inAccount...)
+	}
+	for _, server := range d.current.Servers {
+		for _, peer := range server.Peers {
+			mayReceive := func(subject string) bool {
+				isHidden := len(peer.Subjects) < peer.NumSubs || !peer.Import.allowsAll(subject) || !server.links.routes.Export.allowsAll(subject)
+				return isHidden || slices.ContainsFunc(peer.Subjects, func(pattern string) bool { return overlap(pattern, subject) })
+			}
+			if d.current.server(peer.ID) == nil && slices.ContainsFunc(subjects, mayReceive) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mayHaveStream reports whether the messages may belong to a stream, if the list of streams has failed.
+func (s *Snapshot) mayHaveStream() bool {
+	if !slices.ContainsFunc(s.Servers, func(server Server) bool { return !server.lacksJetStream }) {
+		return false
+	}
+	// A cluster that does not answer may have lost its leaders. A stream without a leader is in no trace.
+	mayLackLeader := s.InCluster && s.MayPublish(streamListAPI)
+	return mayLackLeader || slices.ContainsFunc(s.Tracing.Traces, func(t Trace) bool { return t.isStored }) ||
+		slices.ContainsFunc(s.Servers, func(server Server) bool { return !s.IsTraced(server.ID) })
 }

@@ -91,7 +91,7 @@ func (d *diagnosis) checkDenial(server *Server, c *Client, sub *Subscriber) {
 		f.Text, f.Remedy = f.Text+"its JWT denies "+describeEntries(inJWT), "change the permissions in its JWT"
 	case isForGroup(ofUser) && c.User == d.current.userName() && d.inAccount(c): // checkPermissions reports the other entries
 		f.Text += describeEntries(ofUser) + " is denied"
-	case slices.ContainsFunc(d.current.Traces, isDenied):
+	case slices.ContainsFunc(d.current.Tracing.Traces, isDenied):
 		f.Text += "the server has denied it a traced message"
 	case inJWT != "":
 		f.Level, f.Text = Unknown, f.Text+"its JWT denies "+describeEntries(inJWT)+"; an older server may still deliver it"

@@ -96,14 +96,26 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 // queryPart sends a request whose answer is only a part of the server's state. If there is no answer, it records
 // a gap. what names the part.
 func (s *Server) queryPart(ctx context.Context, what string, r request, answer any) {
-	// Earlier versions of Vigil's broker do not know some requests, such as jsz.
-	if _, err := s.query(ctx, r, answer); err != nil && !errors.Is(err, errUnsupported) {
-		remedy := tryAgain
-		if strings.Contains(err.Error(), errTooLong.Error()) { // the answer to a system request has only the text
-			remedy = "leave out --monitor, and log in as a user of the publishers' account"
-		}
-		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the %s of %s (%v)", what, shortServerName(s.Name), err), remedy})
+	if _, err := s.query(ctx, r, answer); s.leavesGap(err) {
+		s.gaps = append(s.gaps, Gap{What: fmt.Sprintf("the %s of %s (%v)", what, shortServerName(s.Name), err), Remedy: remedyFor(err)})
 	}
+}
+
+// leavesGap reports whether the result of a request hides a part of the server's state. Vigil's broker does not know the
+// requests for features that it lacks. nats-server knows all, but a proxy may block some.
+func (s *Server) leavesGap(err error) bool {
+	return err != nil && !(s.Vigil && errors.Is(err, errUnsupported))
+}
+
+// remedyFor returns the remedy for the error of a querier.
+func remedyFor(err error) string {
+	switch {
+	case errors.Is(err, errUnsupported):
+		return "check that no proxy or permission blocks this request"
+	case strings.Contains(err.Error(), errTooLong.Error()): // the answer to a system request has only the text
+		return "leave out --monitor, and log in as a user of the publishers' account"
+	}
+	return tryAgain
 }
 
 // queryLinks queries the connections to other servers.
@@ -152,8 +164,7 @@ func (s *Server) queryStreams(ctx context.Context) {
 		}
 	}
 	if missing := jsz.Total - len(jsz.Accounts); missing > 0 {
-		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the streams of %s on %s", units.Count(missing, "account"), shortServerName(s.Name)),
-			"leave out --monitor, and log in as a user of the publishers' account"})
+		s.gaps = append(s.gaps, Gap{What: fmt.Sprintf("the streams of %s on %s", units.Count(missing, "account"), shortServerName(s.Name)), Remedy: "leave out --monitor, and log in as a user of the publishers' account"})
 	}
 }
 
@@ -186,8 +197,9 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 	}
 	queries.Wait()
 	s.Accounts = make(map[string]Account)
-	missing := 0
-	for _, name := range names {
+	var unanswered []string
+	skipped, skippedKind := 0, gapAccounts
+	for i, name := range names {
 		isComplete := true
 		for _, server := range servers[name] {
 			switch detail := server.accounts[name]; {
@@ -197,12 +209,21 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 				s.Accounts[name] = *detail
 			}
 		}
-		if !isComplete && (account == "" || matters(name)) {
-			missing++
+		switch {
+		case isComplete, account != "" && !matters(name):
+		case i < maxAccounts:
+			unanswered = append(unanswered, printable(name))
+		case account == "" && inUse[name]: // it may have the publisher
+			skipped, skippedKind = skipped+1, gapOpen
+		default:
+			skipped++
 		}
 	}
-	if missing > 0 {
-		s.addGap("the imports and mappings of "+units.Count(missing, "account"), "pass the account in which the messages are published: --account NAME; or use --probe")
+	if len(unanswered) > 0 {
+		s.addGap("the imports and mappings of "+listNames(unanswered)+" (a server has not answered)", tryAgain)
+	}
+	if skipped > 0 {
+		s.addGapOf(skippedKind, "the imports and mappings of "+units.Count(skipped, "account"), "pass the account in which the messages are published: --account NAME")
 	}
 	if account != "" && servers[account] == nil {
 		s.addGap("account "+printable(account)+", which the servers do not list", "check the name; for an account with a JWT, pass its public key")
@@ -243,8 +264,8 @@ func (s *Snapshot) listAccounts(ctx context.Context) map[string][]*Server {
 		var list struct {
 			Names []string `json:"accounts"`
 		}
-		if _, err := server.query(ctx, request{name: "accountz"}, &list); err != nil && !errors.Is(err, errUnsupported) {
-			s.addGap(fmt.Sprintf("the accounts of %s (%v)", shortServerName(server.Name), err), tryAgain)
+		if _, err := server.query(ctx, request{name: "accountz"}, &list); server.leavesGap(err) {
+			s.addGap(fmt.Sprintf("the accounts of %s (%v)", shortServerName(server.Name), err), remedyFor(err))
 		}
 		for _, name := range list.Names {
 			servers[name] = append(servers[name], server)
@@ -288,12 +309,12 @@ func (s *Snapshot) add(server Server) {
 			s.doctors = append(s.doctors, login)
 		}
 	}
+	listed := len(server.Clients)
 	server.Clients = slices.DeleteFunc(server.Clients, func(c Client) bool { return c.Name == Name })
 	slices.SortFunc(server.Clients, func(a, b Client) int { return cmp.Compare(a.CID, b.CID) })
-	// Total also counts the doctor's own connections, which were just removed. So report missing connections
-	// only if the server has more than fit into one page.
-	if n := len(server.Clients); server.Total > n && server.Total > maxClients {
-		s.addGap(fmt.Sprintf("%d of the %d connections of %s", server.Total-n, server.Total, printable(server.Name)), "'nats server report connections' lists all")
+	// Only a list of several pages can have a gap.
+	if server.Total > listed && server.Total > maxClients {
+		s.addGap(fmt.Sprintf("%d of the %d connections of %s", server.Total-listed, server.Total, printable(server.Name)), "'nats server report connections' lists all")
 	}
 	s.Servers = append(s.Servers, server)
 }
@@ -301,5 +322,5 @@ func (s *Snapshot) add(server Server) {
 // addUnreachable records a server that did not answer.
 func (s *Snapshot) addUnreachable(err error) {
 	s.Unreachable = append(s.Unreachable, err.Error())
-	s.Gaps = append(s.Gaps, Gap{"the clients of a server that did not answer", tryAgain})
+	s.Gaps = append(s.Gaps, Gap{What: "the clients of a server that did not answer", Remedy: tryAgain})
 }

@@ -18,11 +18,13 @@ func (d *diagnosis) checkReach(who string, in interest, sub *Subscriber) {
 		return
 	}
 	d.checked[key] = true
+	d.interests = append(d.interests, in)
+	if in.server.ID == "" { // a stream at an unknown server
+		return
+	}
 	b := d.current.barrierTo(in, d.previous)
-	if sub != nil {
-		for _, t := range d.current.Traces {
-			b = cmp.Or(b, d.tracedBarrier(t, in))
-		}
+	for _, t := range d.current.Tracing.Traces {
+		b = cmp.Or(b, d.tracedBarrier(t, in))
 	}
 	if b == nil {
 		return
@@ -38,9 +40,11 @@ func (d *diagnosis) checkReach(who string, in interest, sub *Subscriber) {
 // checkStreamReach is checkReach for the streams that store the messages. Only a stream's leader subscribes.
 func (d *diagnosis) checkStreamReach() {
 	for i := range d.current.Servers {
-		server := &d.current.Servers[i]
-		for _, stream := range server.Streams {
-			if !server.answeredJSZ || stream.Cluster.standing(server) != leader {
+		for _, stream := range d.current.Servers[i].Streams {
+			server := &d.current.Servers[i]
+			if d.current.OwnAccountOnly { // one server has the list of all streams
+				server = d.current.leaderOf(stream.Cluster)
+			} else if !server.answeredJSZ || stream.Cluster.standing(server) != leader {
 				continue
 			}
 			for _, pattern := range stream.Config.Subjects {
@@ -50,6 +54,14 @@ func (d *diagnosis) checkStreamReach() {
 			}
 		}
 	}
+}
+
+// leaderOf returns the leader of g, or an empty server if it is unknown.
+func (s *Snapshot) leaderOf(g *Group) *Server {
+	if i := slices.IndexFunc(s.Servers, func(server Server) bool { return g != nil && server.Name == g.Leader }); i >= 0 {
+		return &s.Servers[i]
+	}
+	return &Server{}
 }
 
 // tracedBarrier returns a barrier if a server has not passed the traced message on to the subscription's server.
@@ -77,7 +89,7 @@ func (d *diagnosis) checkTraces() {
 	if d.matched == 0 && d.readers == 0 {
 		return
 	}
-	for _, t := range d.current.Traces {
+	for _, t := range d.current.Tracing.Traces {
 		switch {
 		case t.isDropped():
 			d.addOnce(Finding{Level: Warning, Kind: kindMapping, Text: "a mapping dropped a traced message", Remedy: completeWeights})
@@ -88,32 +100,15 @@ func (d *diagnosis) checkTraces() {
 		}
 		d.checkTracedRoutes(t)
 	}
-	d.noteUntraced()
 }
 
 // checkDeadEnd reports a server without a receiver, while another one has one. checkReach does not find that for a
-// stream, or if only the other server has a mapping.
+// stream at an unknown server, or if only the other server has a mapping.
 func (d *diagnosis) checkDeadEnd(t Trace) {
 	isReported := slices.ContainsFunc(d.report.Findings, func(f Finding) bool { return f.Kind == kindRoute })
 	if len(t.Receivers) == 0 && !d.current.TracesEndNowhere() && !isReported {
 		d.add(Finding{Level: Unknown, Kind: kindRoute, Remedy: checkLinkRules + ", and its mappings",
 			Text: "messages published at " + shortServerName(t.serverName) + " may be lost: a traced message was not passed on"})
-	}
-}
-
-// noteUntraced names the servers whose permissions and mappings an ordinary user has not seen.
-func (d *diagnosis) noteUntraced() {
-	s := d.current
-	var names []string
-	for i := range s.Servers {
-		if server := &s.Servers[i]; !slices.ContainsFunc(s.Traces, func(t Trace) bool { return t.serverID == server.ID }) {
-			names = append(names, server.label())
-		}
-	}
-	if s.OwnAccountOnly && len(s.Servers) > 1 && len(names) > 0 {
-		slices.Sort(names)
-		d.report.Unseen = append(d.report.Unseen, "whether route permissions stop messages that are published at "+listNames(names)+
-			": the doctor has no connection or no trace there; "+seeAllAccounts)
 	}
 }
 
@@ -128,7 +123,7 @@ func (d *diagnosis) checkTracedMapping(t Trace) {
 	default:
 		f.Level, f.Text, f.Remedy = Unknown, f.Text+"; the doctor could not see "+t.Receivers[0], seeAllAccounts
 	}
-	if !d.current.hasTrace(d.current.Traces[0].serverID, t.MappedTo) { // the publisher may not use that server
+	if !d.current.hasTrace(d.current.Tracing.Traces[0].serverID, t.MappedTo) { // the publisher may not use that server
 		f.Level, f.Text = Unknown, "at "+shortServerName(t.serverName)+", "+f.Text
 	}
 	d.addOnce(f)
@@ -150,21 +145,23 @@ func (s *Snapshot) AddTraces(traces []Trace) {
 	for _, t := range slices.SortedFunc(slices.Values(traces), bySubject) {
 		// The user's other URLs may lead to another cluster, or have the login of another account.
 		isListed := slices.ContainsFunc(s.Servers, func(server Server) bool { return server.ID == t.serverID })
-		isRelevant := len(s.Traces) == 0 || t.serverID == s.Traces[0].serverID || isListed
-		isSameAccount := len(s.Traces) == 0 || t.account == s.Traces[0].account
+		// Permissions or a split may keep a server of the cluster from the list.
+		isPeer := len(s.Tracing.Traces) > 0 && t.cluster != "" && t.cluster == s.Tracing.Traces[0].cluster
+		isRelevant := len(s.Tracing.Traces) == 0 || t.serverID == s.Tracing.Traces[0].serverID || isListed || isPeer
+		isSameAccount := len(s.Tracing.Traces) == 0 || t.account == s.Tracing.Traces[0].account
 		if isRelevant && isSameAccount && !s.hasTrace(t.serverID, t.MappedTo) {
-			s.Traces = append(s.Traces, t)
+			s.Tracing.Traces = append(s.Tracing.Traces, t)
 		}
 	}
 }
 
 func (s *Snapshot) hasTrace(serverID, mappedTo string) bool {
-	return slices.ContainsFunc(s.Traces, func(t Trace) bool { return t.serverID == serverID && t.MappedTo == mappedTo })
+	return slices.ContainsFunc(s.Tracing.Traces, func(t Trace) bool { return t.serverID == serverID && t.MappedTo == mappedTo })
 }
 
 // tracedReceiver returns the first receiver in the traces, or "".
 func (s *Snapshot) tracedReceiver() string {
-	for _, t := range s.Traces {
+	for _, t := range s.Tracing.Traces {
 		if len(t.Receivers) > 0 {
 			return t.Receivers[0]
 		}
@@ -173,4 +170,6 @@ func (s *Snapshot) tracedReceiver() string {
 }
 
 // TracesEndNowhere reports whether there are traces, and none has a receiver.
-func (s *Snapshot) TracesEndNowhere() bool { return len(s.Traces) > 0 && s.tracedReceiver() == "" }
+func (s *Snapshot) TracesEndNowhere() bool {
+	return len(s.Tracing.Traces) > 0 && s.tracedReceiver() == ""
+}

@@ -228,3 +228,56 @@ func FuzzRename(f *testing.F) {
 		}
 	})
 }
+
+// A subscriber gives OK only if the server has answered every request.
+func TestUnansweredQuestionsWithSubscriber(t *testing.T) {
+	const answer = `{"server":{"id":"N"},"data":{"server_id":"N","leafnodes":1,"gateway":{"name":"A"},"accounts":["$G"],"account_detail":{}}}`
+	const clients = `{"server":{"id":"N"},"data":{"server_id":"N","connections":[{"cid":1,"subscriptions_list_detail":[{"subject":"orders"}]}]}}`
+	for _, failing := range []string{"nothing", "VARZ", "JSZ", "ROUTEZ", "GATEWAYZ", "LEAFZ", "ACCOUNTZ", `ACCOUNTZ{"account"`} {
+		for _, err := range []error{errors.New("no answer"), nil} { // nil: no responders
+			s := QueryNATS(t.Context(), func(_ context.Context, subject, data string) ([][]byte, error) {
+				switch {
+				case strings.Contains(subject+data, failing):
+					return nil, err
+				case strings.HasSuffix(subject, "CONNZ"):
+					return [][]byte{[]byte(clients)}, nil
+				case strings.HasSuffix(subject, "USER.INFO"):
+					return [][]byte{[]byte(`{"data":{"account":"$SYS"}}`)}, nil
+				}
+				return [][]byte{[]byte(answer)}, nil
+			})
+			s.QueryAccounts(t.Context(), "")
+			want := Unknown
+			if failing == "nothing" {
+				want = Note
+			}
+			if r := Diagnose("orders", "", s, nil); r.Status != want || len(r.Subscribers) != 1 {
+				t.Errorf("%s fails with %v:\n%s", failing, err, r.Text())
+			}
+		}
+	}
+}
+
+// Without a list of clients, a probe needs an answer: a stuck subscriber also prevents "no responders".
+func TestProbeWithoutClients(t *testing.T) {
+	for probe, want := range map[Probe]Level{{}: Unknown, {Replies: 1}: Note, {Stream: "S"}: Note, {Nobody: true}: Critical} {
+		if r := Diagnose("orders", "", &Snapshot{Probe: &probe}, nil); r.Status != want {
+			t.Errorf("%+v:\n%s", probe, r.Text())
+		}
+	}
+}
+
+// A stream's leader needs a route, like a subscriber.
+func TestTraceToStream(t *testing.T) {
+	for route, want := range map[string]Level{"n2": Note, "n1": Unknown} {
+		s := withStreams(t, `[{"name":"S","config":{"subjects":["orders"]},"cluster":{"leader":"n2"},"consumer_detail":[{"name":"c","num_waiting":1}]}]`)
+		s.OwnAccountOnly, s.Servers = true, append(s.Servers, Server{ID: "M", Name: "n2", config: clusterConfig{Name: "c"}})
+		if ids := s.ServersToTrace("orders", ""); len(ids) != 1 || ids[0] != "N" {
+			t.Errorf("the servers to trace are %q, want N", ids)
+		}
+		s.AddTraces([]Trace{{serverID: "N", cluster: "c", routes: []string{route}, Receivers: []string{route}}})
+		if r := Diagnose("orders", "", s, nil); r.Status != want {
+			t.Errorf("with a route to %s:\n%s", route, r.Text())
+		}
+	}
+}

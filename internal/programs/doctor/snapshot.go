@@ -31,8 +31,7 @@ type Snapshot struct {
 	OwnAccountOnly, InCluster bool
 	// Accounts are the imports and mappings, by account. It is nil if they were not queried.
 	Accounts map[string]Account
-	// Traces has one trace for each server and each result of a mapping. Those of the doctor's own server come first.
-	Traces []Trace
+	Tracing  Tracing
 	// Refused is the server's error for a subscription to the subject, "" if it is allowed.
 	Refused string
 	Probe   *Probe // the result of --probe, nil without it
@@ -62,6 +61,7 @@ type Server struct {
 	Refused  *uint64 `json:"-"`
 	DiskFree *int64  `json:"-"`
 
+	lacksJetStream bool // false if unknown
 	answeredJSZ    bool
 	answeredRoutez bool
 	config         clusterConfig
@@ -126,6 +126,9 @@ type Peer struct {
 	InMsgs       int64 `json:"in_msgs"` // from the peer
 	OutMsgs      int64 `json:"out_msgs"`
 	RouteRules         // of the peer
+	// NumSubs counts the peer's subscriptions on this route. Subjects has them only after QueryUnseenPeers.
+	NumSubs  int      `json:"subscriptions"`
+	Subjects []string `json:"subscriptions_list"`
 }
 
 // Leaf is a connection to a leaf node, or from a leaf node to its hub.

@@ -22,9 +22,11 @@ func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
 	streams, err := ownStreams(ctx, ask, subject, s.Account)
 	s.Servers[0].Streams = streams // the choice of server does not matter: checkStreams reads the streams of all servers
 	if err != nil {
-		s.addGap(fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
+		s.addGapOf(gapStreams, fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
 	}
 }
+
+const streamListAPI = "$JS.API.STREAM.LIST"
 
 // JetStream's error codes if it is turned off for the server or the account. There are no streams then.
 const (
@@ -79,12 +81,11 @@ func askList[T any](ctx context.Context, ask Ask, api, subject string, elements 
 // ownStreams returns the streams of the user's account that store or copy subject, with their consumers. With
 // an error, it returns those that it has got.
 func ownStreams(ctx context.Context, ask Ask, subject, account string) (streams []Stream, err error) {
-	const api = "$JS.API.STREAM.LIST"
 	elements := func(p listPage) []Stream { return p.Streams }
-	listed, err := askList(ctx, ask, api, subject, elements)
+	listed, err := askList(ctx, ask, streamListAPI, subject, elements)
 	if len(listed) > 0 && err == nil { // mirrors and sources are only in the complete list
 		var all []Stream
-		all, err = askList(ctx, ask, api, "", elements)
+		all, err = askList(ctx, ask, streamListAPI, "", elements)
 		listed = append(listed, all...) // findHolders skips the second copy of a stream
 	}
 	candidates := make([]*Stream, len(listed))

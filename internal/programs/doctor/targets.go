@@ -92,7 +92,7 @@ func (d *diagnosis) mapped(account, published string) (subjects []string) {
 				Remedy: "subscribers and streams need the new subject"})
 		}
 	}
-	for _, t := range d.current.Traces {
+	for _, t := range d.current.Tracing.Traces {
 		if t.MappedTo != "" {
 			report(t.MappedTo) // other messages may keep their subject
 		}
@@ -184,7 +184,7 @@ func (d *diagnosis) addOnce(f Finding) {
 func (d *diagnosis) rename(account, subject, from, to string) string {
 	renamed, exact := rename(subject, from, to)
 	if !exact {
-		d.gaps = append(d.gaps, Gap{unknownResult(from, to), "run this command with the new subject and its --account, or use --probe"})
+		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: "run this command with the new subject and its --account, or use --probe"})
 		anyOrder, _ := rename(from, from, to)
 		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})
 	}
@@ -213,7 +213,7 @@ func (d *diagnosis) reportVariants(published string, variants []variant) []strin
 	d.addOnce(Finding{Level: Unknown, Kind: kindMapping, Remedy: "compare their mappings; or " + traceFromPublisher,
 		Text: fmt.Sprintf("%s and %s have different mappings for %s: the result depends on the publisher's server",
 			variants[0].server, variants[1].server, printable(published))})
-	d.gaps = append(d.gaps, Gap{"which mappings apply", traceFromPublisher}) // a message may pass several of them
+	d.gaps = append(d.gaps, Gap{What: "which mappings apply", Remedy: traceFromPublisher}) // a message may pass several of them
 	subjects := []string{published}
 	for _, v := range variants {
 		subjects = append(subjects, v.subjects...)

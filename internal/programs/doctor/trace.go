@@ -23,10 +23,41 @@ type Trace struct {
 	queues        []string // groups with a member at this server that would get it
 	denied        []uint64 // clients whose permissions deny it
 	leavesCluster bool     // a gateway or leaf connection would get it
+	isStored      bool     // a stream at this server would get it
+	imported      string   // one of the Receivers that is in another account, or ""
 }
 
 // isDropped reports whether a mapping has dropped the message.
 func (t *Trace) isDropped() bool { return t.IsMapped && t.MappedTo == "" }
+
+// TraceFailure is the reason for a missing trace.
+type TraceFailure struct {
+	Cause TraceCause
+	Text  string // with the address or the subject
+}
+
+// TraceCause selects the remedy for a [TraceFailure].
+type TraceCause int
+
+// Causes of a missing trace.
+const (
+	TraceWildcard TraceCause = iota
+	TraceForbidden
+	TraceUnsupported
+	TraceLoginRefused
+	TraceTooManyServers
+	TraceUnanswered
+	TraceUnreachable
+	traceNoAddress
+)
+
+// Tracing has the results of the traces at all servers.
+type Tracing struct {
+	// Traces has one trace for each server and each result of a mapping. Those of the doctor's own server come first.
+	Traces []Trace
+	// Failures has the reasons why servers have no trace.
+	Failures []TraceFailure
+}
 
 // Kinds of connections in a trace.
 const (
@@ -76,8 +107,10 @@ func ParseTrace(data []byte) (*Trace, error) {
 			continue
 		case e.Type == "si", e.Type == "se":
 			receiver = "the subscribers in account " + printable(e.Account) + ", to which an import passes the messages"
+			t.imported = receiver
 		case e.Type == "js":
 			receiver = "stream " + printable(e.Stream) + ", which stores the messages"
+			t.isStored = true
 		case strings.Contains(e.Error, "denies"), strings.Contains(e.Error, "denied"):
 			t.denied = append(t.denied, e.CID)
 			continue

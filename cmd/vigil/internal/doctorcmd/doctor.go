@@ -57,7 +57,12 @@ Which clients the command sees depends on how you run it:
                                    URLs; the command connects as a client only if you
                                    also name a server or a user
 
-The last lines of the report list what the command could not see.
+The last lines of the report list what the command could not see. The result is
+UNKNOWN if a request gets no answer, or if an unseen server may have a subscriber.
+
+An ordinary user cannot read the permissions of routes. So the command logs in at each
+server, and traces a message. The result is UNKNOWN if a necessary trace is missing.
+Traces need nats-server 2.11, a SUBJECT without wildcards, and permission to publish.
 
 The command takes a second or two, and about 3 s if a server is dead. Subscribers to
 SUBJECT receive no message from it, except with --probe.

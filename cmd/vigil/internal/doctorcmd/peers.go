@@ -1,125 +1,150 @@
 package doctorcmd
 
 import (
-	"cmp"
 	"context"
-	"sync"
+	"fmt"
+	"slices"
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/client"
 	"vigil/internal/programs/doctor"
-	"vigil/publisher"
+	"vigil/internal/subject"
 	"vigil/subscriber"
 )
 
-const (
-	// maxPeers is the maximum number of other addresses to which the doctor connects.
-	maxPeers = 16
-	// peerRetry is the time after a failure in which an address gets no login.
-	peerRetry = time.Minute
-)
+// maxPeers is the maximum number of other addresses to which the doctor connects.
+const maxPeers = 16
 
-// peers traces messages at the other servers of the cluster, because an ordinary user cannot read the permissions of
-// routes. The connections stay open, so that --watch needs no further logins.
-type peers struct {
-	conn      connect.Connector
-	home      *client.Client // decides which servers get the credentials, and whether they need TLS
-	byAddress map[string]*peer
+// tracing has the connections for traces. An ordinary user needs one at each server, because it cannot read the
+// permissions of routes.
+type tracing struct {
+	home   peer
+	others []*peer
 }
 
-// peer is one address. Only one goroutine may use it at a time.
-type peer struct {
-	tracer   *tracer // nil without a connection
-	failedAt time.Time
+// init makes no connection yet.
+func (t *tracing) init(conn connect.Connector) {
+	t.home = peer{inboxPrefix: conn.InboxPrefix(), connect: func(ctx context.Context) (*subscriber.Subscriber, error) {
+		return conn.Subscriber(ctx, doctor.Name)
+	}}
 }
 
-func newPeers(conn connect.Connector, home *subscriber.Subscriber) (*peers, error) {
-	shared, err := client.Share(home, func(*subscriber.PermissionError, int64) {})
-	if err != nil {
-		return nil, err
-	}
-	return &peers{conn: conn, home: shared.Client}, nil
-}
-
-// trace returns the traces of each server that has answered before ctx is done.
-func (ps *peers) trace(ctx context.Context, subj string) [][]doctor.Trace {
-	servers := ps.home.OtherServers()
-	servers = servers[:min(len(servers), maxPeers)]
-	ps.keepOnly(servers)
-	traces := make([][]doctor.Trace, len(servers))
-	var running sync.WaitGroup
-	for i, server := range servers {
-		p := ps.byAddress[server.Address]
-		if time.Since(p.failedAt) < peerRetry {
-			continue
-		}
-		// Ends with ctx at the latest; trace waits for it below.
-		running.Go(func() {
-			err := p.connect(ctx, ps.conn, server)
-			if err == nil {
-				traces[i], err = p.tracer.trace(ctx, subj)
-			}
-			if err != nil { // the report names the servers without a trace
-				p.close()
-				p.failedAt = time.Now()
-			}
-		})
-	}
-	running.Wait()
-	return traces
-}
-
-// keepOnly makes sure that each server has a peer, and closes the other peers.
-func (ps *peers) keepOnly(servers []client.OtherServer) {
-	kept := make(map[string]*peer)
+// setOthers makes sure that each server has a peer, and closes the other peers.
+func (t *tracing) setOthers(conn connect.Connector, servers []client.OtherServer) {
+	old := t.others
+	t.others = nil
 	for _, server := range servers {
-		kept[server.Address] = cmp.Or(ps.byAddress[server.Address], &peer{})
-	}
-	for address, p := range ps.byAddress {
-		if kept[address] == nil {
-			p.close()
+		p := &peer{address: server.Address, inboxPrefix: conn.InboxPrefix(), connect: func(ctx context.Context) (*subscriber.Subscriber, error) {
+			return conn.SubscriberAt(ctx, doctor.Name, server)
+		}}
+		if i := slices.IndexFunc(old, func(known *peer) bool { return known.address == server.Address }); i >= 0 {
+			old[i].connect = p.connect // the address may need TLS by now
+			p = old[i]
+			old = slices.Delete(old, i, i+1)
 		}
+		t.others = append(t.others, p)
 	}
-	ps.byAddress = kept
-}
-
-// connect does nothing if p has a connection.
-func (p *peer) connect(ctx context.Context, conn connect.Connector, server client.OtherServer) error {
-	if p.tracer != nil {
-		return nil
-	}
-	sub, err := conn.SubscriberAt(ctx, doctor.Name, server)
-	if err != nil {
-		return err
-	}
-	p.tracer = &tracer{sub: sub, inboxPrefix: conn.InboxPrefix()}
-	p.tracer.pub, err = publisher.From(sub)
-	return err
-}
-
-func (p *peer) close() {
-	if p.tracer != nil {
-		_ = p.tracer.sub.Close() // an unsent trace is no loss
-		p.tracer = nil
+	for _, p := range old {
+		p.close()
 	}
 }
 
-// traceAtPeers adds the traces of the other servers. They get a fifth of --timeout, because announced addresses often
-// cannot be reached.
+func (t *tracing) allowRetries() {
+	t.home.allowRetry()
+	for _, p := range t.others {
+		p.allowRetry()
+	}
+}
+
+func (t *tracing) close() {
+	t.home.close()
+	for _, p := range t.others {
+		p.close()
+	}
+}
+
+// traceAtHome adds the traces of the doctor's own server, or the reason why there are none.
+func (src *sources) traceAtHome(ctx context.Context, snapshot *doctor.Snapshot) {
+	home := &src.tracing.home
+	switch {
+	case subject.Check(src.subject) != nil:
+		snapshot.Tracing.Failures = []doctor.TraceFailure{{Cause: doctor.TraceWildcard, Text: "the subject has wildcards"}}
+		return
+	case !snapshot.MayPublish(src.subject): // the server would log a violation
+		snapshot.Tracing.Failures = []doctor.TraceFailure{{Cause: doctor.TraceForbidden, Text: "this user may not publish to " + src.subject}}
+		return
+	case home.isDue() || home.mayRetry:
+		src.step(ctx, func(ctx context.Context) { snapshot.AddTraces(home.trace(ctx, src.subject)) })
+	}
+	if home.failure != nil {
+		snapshot.Tracing.Failures = []doctor.TraceFailure{*home.failure}
+	}
+	if home.isSilent() {
+		snapshot.AddUnansweredTraces(*home.failure)
+	}
+}
+
+// traceAtPeers adds the traces of the other servers, and the reasons for the missing ones.
 func (src *sources) traceAtPeers(ctx context.Context, snapshot *doctor.Snapshot) {
-	if len(snapshot.Traces) == 0 || len(snapshot.Servers) < 2 || snapshot.LacksReceiver(src.subject, src.flags.account) {
-		return // they cannot trace, or the result is not OK in any case
+	canTrace := len(snapshot.Tracing.Traces) > 0 && len(snapshot.Tracing.Failures) == 0
+	mayHavePeers := snapshot.InCluster || len(snapshot.Servers) > 1
+	if !canTrace || !mayHavePeers || snapshot.LacksReceiver(src.subject, src.flags.account) { // without a receiver, no trace leads to OK
+		return
 	}
-	if src.peers == nil {
-		var err error
-		if src.peers, err = newPeers(src.conn, src.tracer); err != nil {
-			return
+	servers := src.tracing.home.tracer.client.OtherServers() // it decides which servers get the credentials, and whether they need TLS
+	if len(servers) > maxPeers {
+		snapshot.Tracing.Failures = append(snapshot.Tracing.Failures, doctor.TraceFailure{Cause: doctor.TraceTooManyServers,
+			Text: fmt.Sprintf("it tries only %d of the %d other addresses", maxPeers, len(servers))})
+		servers = servers[:maxPeers]
+	}
+	src.tracing.setOthers(src.conn, servers)
+	needed := snapshot.ServersToTrace(src.subject, src.flags.account)
+	lacksTrace := func() bool {
+		return slices.ContainsFunc(needed, func(id string) bool { return !snapshot.IsTraced(id) })
+	}
+	src.traceAt(ctx, snapshot, (*peer).isDue, lacksTrace)
+	if lacksTrace() {
+		src.traceAt(ctx, snapshot, func(p *peer) bool { return p.mayRetry }, lacksTrace)
+	}
+	for _, p := range src.tracing.others {
+		if p.failure != nil {
+			snapshot.Tracing.Failures = append(snapshot.Tracing.Failures, *p.failure)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, src.flags.timeout/5)
+}
+
+// traceAt adds the traces of the chosen peers. They get all of --timeout while lacksTrace is true. Otherwise they get a
+// fifth, because servers often announce additional addresses that cannot be reached.
+func (src *sources) traceAt(ctx context.Context, snapshot *doctor.Snapshot, isChosen func(*peer) bool, lacksTrace func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, src.flags.timeout)
 	defer cancel()
-	for _, traces := range src.peers.trace(ctx, src.subject) {
-		snapshot.AddTraces(traces)
+	type result struct {
+		peer   *peer
+		traces []doctor.Trace
+	}
+	results, running := make(chan result), 0
+	for _, p := range src.tracing.others {
+		if isChosen(p) {
+			running++
+			// Ends with ctx at the latest; traceAt waits for its result below.
+			go func() { results <- result{p, p.trace(ctx, src.subject)} }()
+		}
+	}
+	shortWait, isLate := time.After(src.flags.timeout/5), false
+	for running > 0 {
+		select {
+		case <-shortWait:
+			isLate = true
+		case r := <-results:
+			running--
+			snapshot.AddTraces(r.traces)
+			if len(r.traces) > 0 && r.peer.failure != nil {
+				snapshot.AddUnansweredTraces(*r.peer.failure)
+			}
+		}
+		if isLate && !lacksTrace() {
+			cancel()
+		}
 	}
 }

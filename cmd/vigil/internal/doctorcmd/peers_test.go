@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -15,14 +16,32 @@ import (
 	"vigil/internal/testsupport/testenv/pki"
 )
 
-// expectOfPair checks the first report for which both servers have listed their clients in time.
-func expectOfPair(t *testing.T, next func() doctor.Report, status doctor.Level, want string) (r doctor.Report) {
+// expectOnce checks the first report that has the text ready. An ordinary user's report may lack a slow server.
+func expectOnce(t *testing.T, next func() doctor.Report, ready string, status doctor.Level, want string) (r doctor.Report) {
 	t.Helper()
-	testenv.Eventually(t, "both servers answer", func() bool { r = next(); return strings.Contains(r.Text(), "2 servers answered") })
-	if r.Status != status || !strings.Contains(r.Text(), want) || len(r.Subscribers) != 1 {
-		t.Errorf("want status %d, one subscriber and %q in:\n%s", status, want, r.Text())
+	testenv.Eventually(t, ready, func() bool { r = next(); return strings.Contains(r.Text(), ready) })
+	if r.Status != status || !strings.Contains(r.Text(), want) {
+		t.Errorf("want status %d and %q in:\n%s", status, want, r.Text())
 	}
 	return r
+}
+
+const bothAnswer = "2 servers answered"
+
+// expectOfPair checks the first report for which both servers have listed their clients in time.
+func expectOfPair(t *testing.T, next func() doctor.Report, status doctor.Level, want string) {
+	t.Helper()
+	if r := expectOnce(t, next, bothAnswer, status, want); len(r.Subscribers) != 1 {
+		t.Errorf("want one subscriber in:\n%s", r.Text())
+	}
+}
+
+// startPairWith starts a cluster of n1 and n2. Their configurations must have the accounts.
+func startPairWith(t *testing.T, first, second string) (n1, n2 *server.Server) {
+	t.Helper()
+	const block = "\ncluster {name: c, listen: \"127.0.0.1:-1\", pool_size: -1, routes: [%s]}"
+	n1 = startServer(t, "n1", first+fmt.Sprintf(block, ""))
+	return n1, startServer(t, "n2", second+fmt.Sprintf(block, fmt.Sprintf(`"nats://%s"`, n1.ClusterAddr())))
 }
 
 // The doctor and the subscriber use n2. The password is in the URL, and has a comma.
@@ -52,10 +71,8 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 			if name == "silent" {
 				testenv.NeedAll(t) // the doctor waits for n1
 			}
-			const block = "\ncluster {name: c, listen: \"127.0.0.1:-1\", pool_size: -1, routes: [%s]}"
 			users := accounts(`{user: doc, password: "a,b"}`, "")
-			n1 := startServer(t, "n1", tc.n1+fmt.Sprintf(block, "")+users)
-			n2 := startServer(t, "n2", tc.n2+fmt.Sprintf(block, fmt.Sprintf(`"nats://%s"`, n1.ClusterAddr()))+users)
+			n1, n2 := startPairWith(t, tc.n1+users, tc.n2+users)
 			flags := fmt.Sprintf(" --within relaxed -s doc:a%%2Cb@localhost:%d", n2.Addr().(*net.TCPAddr).Port)
 			var options []nats.Option
 			if tc.n2 != "" {
@@ -71,12 +88,13 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 			testenv.Must(t, err)
 			testenv.Eventually(t, "n1 has the subscription", func() bool { return account.SubscriptionInterest("jobs") })
 
-			next := watch(t, "jobs", flags)
+			status, want := ok, ""
+			if tc.logins == 0 {
+				status, want = unknown, "pass a URL of each server that works"
+			}
+			next, reports := watch(t, "jobs", flags), 0
 			for range 2 {
-				r := expectOfPair(t, next, ok, "")
-				if isUnseen := strings.Contains(r.Text(), "published at n1: "); isUnseen != (tc.logins == 0) || len(r.Findings) > 0 {
-					t.Errorf("want no finding, and n1 as not seen only without a login:\n%s", r.Text())
-				}
+				expectOfPair(t, func() doctor.Report { reports++; return next() }, status, want)
 			}
 			list, err := n1.Connz(&server.ConnzOptions{State: server.ConnAll})
 			testenv.Must(t, err)
@@ -88,9 +106,83 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 					attempts++
 				}
 			}
-			if logins != tc.logins || attempts > 1 {
-				t.Errorf("n1 has %d logins and %d failed attempts, want %d and at most 1", logins, attempts, tc.logins)
+			if logins != tc.logins || attempts > reports {
+				t.Errorf("n1 has %d logins and %d failed attempts, want %d and at most 1 for each report", logins, attempts, tc.logins)
 			}
 		})
 	}
+}
+
+// n1 announces the address of n2, as if both had one load balancer.
+func TestDoctorUntracedServer(t *testing.T) {
+	t.Parallel()
+	const users = `{user: reader, password: p, permissions: {publish: {deny: "jobs.>"}}}
+		{user: writer, password: p, permissions: {publish: ["jobs.>", "$SYS.>", "$JS.>"]}}`
+	port := testenv.Port(t)
+	n1, n2 := startPairWith(t, fmt.Sprintf(`client_advertise: "127.0.0.1:%d"`, port)+accounts(users, ""),
+		fmt.Sprintf(`listen: "127.0.0.1:%d"`, port)+accounts(users+"\n{user: local, password: p}", ""))
+	near, far := login(t, n2, "reader"), login(t, n1, "app")
+	subscribe(t, near, "jobs.near", "group w")
+	subscribe(t, far, "far", "group w")
+	awaitInterest(t, n1, n2, near)
+	awaitInterest(t, n2, n1, far)
+	expect(t, "jobs.near", as("sys", n2), ok, "")
+	expect(t, "jobs.*", monitor(n1, n2), ok, "")
+	if !natsserver.AtLeast("2.11") {
+		expectOfPair(t, watch(t, "jobs.near", as("app", n2)), unknown, "update the servers")
+		return
+	}
+	both, many := " -s "+n1.ClientURL(), ""
+	for range maxPeers + 1 {
+		many += " -s " + newCable(t, n2.Addr().String()).Addr().String()
+	}
+	for name, tc := range map[string]struct {
+		subject, flags string
+		status         doctor.Level
+		want           string
+	}{
+		"no address":      {"jobs.near", as("app", n2), unknown, "published at n1; the doctor could not trace one: no known address"},
+		"both addresses":  {"jobs.near", as("app", n2) + both, ok, ""},
+		"no route needed": {"far", as("app", n2), ok, ""},
+		"local members":   {"group", as("app", n2), ok, ""},
+		"wildcard":        {"jobs.*", as("app", n2) + both, unknown, "pass a subject without wildcards"},
+		"subject denied":  {"jobs.near", as("reader", n2) + both, unknown, "may not publish to jobs.near"},
+		"inbox denied":    {"jobs.near", as("writer", n2) + both, unknown, "to its own inboxes"},
+		"login refused":   {"jobs.near", as("local", n2) + both, unknown, "a login that each server accepts"},
+		"many addresses":  {"jobs.near", as("app", n2) + many, unknown, "only 16 of the"},
+		"with a warning":  {"far", as("writer", n2), warning, "far: user writer has no permission to publish"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			expectOnce(t, watch(t, tc.subject, tc.flags), bothAnswer, tc.status, tc.want)
+		})
+	}
+}
+
+// A failed address gets a login for the next report, and more than a fifth of the timeout.
+func TestDoctorWaitsForPeer(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	natsserver.Need(t, "2.11", "a trace")
+	address := fmt.Sprint("127.0.0.1:", testenv.Port(t))
+	link := newCable(t, address)
+	n1, n2 := startPairWith(t, fmt.Sprintf("listen: %q, client_advertise: %q, authorization {timeout: 60}", address, link.Addr())+accounts("", ""), accounts("", ""))
+	nc := login(t, n2, "app")
+	subscribe(t, nc, "jobs")
+	awaitInterest(t, n1, n2, nc)
+	next := watch(t, "jobs", as("app", n2)+" --within relaxed")
+	link.isSilent.Store(true)
+	expectOfPair(t, next, unknown, link.Addr().String())
+	link.isSilent.Store(false)
+	link.delay.Store(int64(300 * time.Millisecond)) // a login and its traces cross the link at least 11 times
+	expectOfPair(t, next, ok, "")
+}
+
+// The permissions also stop the doctor's requests, so n1 is in no list.
+func TestDoctorTracesUnlistedPeer(t *testing.T) {
+	t.Parallel()
+	natsserver.Need(t, "2.11", "a trace")
+	n1, n2, _ := startPair(t, `permissions {import: "_INBOX.>", export: "_INBOX.>"}`, "")
+	subscribe(t, login(t, n2, "app"), "jobs")
+	expect(t, "jobs", as("app", n2)+" --timeout 1m", unknown, "published at "+n1.Name()+" may not reach")
 }

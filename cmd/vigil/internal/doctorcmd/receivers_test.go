@@ -29,9 +29,15 @@ func TestDoctorReceiverOnBothSides(t *testing.T) {
 	nearJobs, farJobs := subscribe(t, near, "jobs w"), subscribe(t, far, "jobs w")
 	next := watch(t, "guarded", monitor(n1, n2))
 	testenv.Eventually(t, "the guard is at both servers", func() bool { r := next(); return strings.Contains(r.Text(), "n1+n2") })
-	expect(t, "guarded", monitor(n2), ok, "billing  ") // the second connection has the program's name
+	awaitInterest(t, n1, n2, far)
+	awaitInterest(t, n2, n1, near)
+	expect(t, "guarded", monitor(n2), unknown, "billing  ") // the second connection has the program's name
 	expect(t, "guarded", as("sys", n1), ok, "there is a subscriber")
-	expect(t, "guarded", as("app", n1), ok, "there is a subscriber")
+	if next := watch(t, "guarded", as("app", n1)); natsserver.AtLeast("2.11") {
+		expectOfPair(t, next, ok, "there is a subscriber")
+	} else {
+		expectOfPair(t, next, unknown, "older than nats-server 2.11")
+	}
 	expect(t, "jobs", monitor(n1, n2), ok, "2 subscribers")
 
 	route.cut()
@@ -59,7 +65,10 @@ func TestDoctorCountsNoLeafConnections(t *testing.T) {
 	awaitInterest(t, west, east, nc)
 	expect(t, "jobs", monitor(hub, east, west), ok, "there is a subscriber")
 	expect(t, "jobs", monitor(hub, west), ok, "there is a subscriber")
-	expect(t, "jobs", as("app", hub), ok, "there is a subscriber")
+	const allAnswer = "3 servers answered"
+	everywhere := as("app", hub) + " -s " + east.ClientURL() + " -s " + west.ClientURL()
+	expectOnce(t, watch(t, "jobs", as("app", hub)), allAnswer, unknown, "published at west; the doctor could not trace one: no known address")
+	expectOnce(t, watch(t, "jobs", everywhere), allAnswer, ok, "there is a subscriber")
 
 	// The leaf nodes have a subscription for the hub's stream. A message from the hub does not need it.
 	atHub := login(t, hub, "app")
@@ -70,7 +79,8 @@ func TestDoctorCountsNoLeafConnections(t *testing.T) {
 	_, err = js.SubscribeSync("events")
 	testenv.Must(t, err)
 	awaitInterest(t, west, hub, atHub)
-	expect(t, "events", as("app", hub), ok, "")
+	awaitInterest(t, east, hub, atHub)
+	expectOnce(t, watch(t, "events", everywhere), allAnswer, ok, "")
 }
 
 func TestDoctorQueueDenialInJWT(t *testing.T) {
@@ -124,4 +134,27 @@ func TestDoctorRefusedJSZ(t *testing.T) {
 	}
 	expect(t, "s1", " --monitor "+b.MonitorAddr().String(), unknown, "log in as a user of the publishers' account")
 	expect(t, "s1", " --within lesson -s "+b.URL(), warning, "the stream s1 has no consumer")
+}
+
+// One healthy subscriber is no proof if the messages also go to a place that the user cannot see.
+func TestDoctorHiddenReceivers(t *testing.T) {
+	t.Parallel()
+	natsserver.Need(t, "2.11", "a trace")
+	s := startServer(t, "n1", fmt.Sprintf(`jetstream {store_dir: %q}
+		accounts {
+			APP {jetstream: enabled, exports: [{stream: news}]
+				users: [{user: app, password: p}, {user: core, password: p, permissions: {publish: {deny: "$JS.>"}}}]}
+			OTHER {users: [{user: other, password: p}], imports: [{stream: {account: APP, subject: news}}]}}`, t.TempDir()))
+	nc := login(t, s, "app")
+	js, err := nc.JetStream(nats.MaxWait(testenv.Patience))
+	testenv.Must(t, err)
+	_, err = js.AddStream(&nats.StreamConfig{Name: "stored", Storage: nats.MemoryStorage})
+	testenv.Must(t, err)
+	subscribe(t, nc, "plain", "stored", "news")
+	subscribe(t, login(t, s, "other"), "news")
+	expect(t, "plain", as("core", s), ok, "not seen: the streams")
+	expect(t, "stored", as("core", s), unknown, "could not see the streams")
+	expect(t, "stored", as("app", s), ok, "")
+	expect(t, "news", as("app", s), unknown, "the subscribers in account OTHER")
+	expect(t, "news", monitor(s), ok, "2 subscribers")
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -99,8 +100,9 @@ func awaitInterest(t *testing.T, from, to *server.Server, nc *nats.Conn, subject
 // cable is a connection between servers that a test can cut.
 type cable struct {
 	net.Listener
-	isSilent atomic.Bool // it drops all data
-	cut      func()      // closes the connections, and refuses new ones
+	isSilent atomic.Bool  // it drops all data
+	delay    atomic.Int64 // of each piece of data, as a time.Duration
+	cut      func()       // closes the connections, and refuses new ones
 }
 
 func newCable(t *testing.T, address string) *cable {
@@ -133,6 +135,7 @@ func (c *cable) pass(from io.Reader, to io.WriteCloser) {
 		if err != nil {
 			return
 		}
+		time.Sleep(time.Duration(c.delay.Load()))
 		if !c.isSilent.Load() {
 			_, _ = to.Write(data[:n]) // the other direction gets the error, too
 		}
@@ -169,6 +172,7 @@ func watch(t *testing.T, subject, flags string) (next func() doctor.Report) {
 		if first == nil {
 			first = current
 		}
+		src.retrySilent()
 		return doctor.Diagnose(subject, f.account, current, first)
 	}
 }

@@ -35,12 +35,10 @@ type sources struct {
 	rules     string               // the permissions with which refusal was found; "" before the first snapshot
 	keepGoing bool                 // if no server answers, takeSnapshot returns a snapshot that contains the errors
 
-	conn        connect.Connector      // for tracer
-	tracer      *subscriber.Subscriber // receives traces; nil until the first one
-	peers       *peers                 // nil until the first trace at another server
-	cannotTrace bool                   // the server or the user's permissions allow no trace
-	waitLonger  bool                   // ask waits for slow servers
-	hasWaited   bool                   // a longer wait was tried for this report
+	conn       connect.Connector
+	tracing    tracing
+	waitLonger bool // ask waits for slow servers
+	hasWaited  bool // a longer wait was tried for this report
 
 	silence    silence
 	watchedAsk doctor.Ask // ask, with the limit of silence
@@ -84,6 +82,7 @@ func (f *doctorFlags) connectSources(ctx context.Context, subj string) (*sources
 	// report shows a lost connection.
 	conn.Name, conn.OnEvent = doctor.Name, nil
 	src.conn = conn
+	src.tracing.init(conn)
 	if err := src.connect(ctx); err != nil {
 		src.close()
 		return nil, connectFailure(ctx, err, f.timeout)
@@ -159,7 +158,8 @@ func (src *sources) renewRefusal(ctx context.Context, user *doctor.User) {
 	}
 	src.step(ctx, func(ctx context.Context) {
 		if refusal, err := subscribeRefusal(ctx, src.conn, src.subject); err == nil { // otherwise the next snapshot tries again
-			src.refusal, src.rules, src.cannotTrace = refusal, rules, false
+			src.refusal, src.rules = refusal, rules
+			src.tracing.home.failure = nil
 		}
 	})
 }
@@ -169,12 +169,7 @@ func (src *sources) close() {
 	if src.pub != nil {
 		_ = src.pub.Close() // nothing is unsent
 	}
-	if src.peers != nil {
-		src.peers.keepOnly(nil)
-	}
-	if src.tracer != nil {
-		_ = src.tracer.Close()
-	}
+	src.tracing.close()
 }
 
 // takeSnapshot queries the servers: over HTTP with --monitor, otherwise with NATS requests. Each step has its own
@@ -235,9 +230,7 @@ func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
 	if src.subject == "" || !snapshot.OwnAccountOnly {
 		return snapshot
 	}
-	if snapshot.MayPublish(src.subject) { // the server would log a violation
-		src.step(ctx, func(ctx context.Context) { snapshot.AddTraces(src.trace(ctx)) })
-	}
+	src.traceAtHome(ctx, snapshot)
 	mayHaveSlowServer := snapshot.InCluster && !snapshot.TracesEndNowhere()
 	if mayHaveSlowServer && !src.waitLonger && !src.hasWaited && snapshot.LacksReceiver(src.subject, src.flags.account) {
 		quickServers := len(snapshot.Servers)
@@ -251,6 +244,7 @@ func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
 // retrySilent makes the next snapshot wait again for the servers that did not answer.
 func (src *sources) retrySilent() {
 	src.silence.forget()
+	src.tracing.allowRetries()
 	src.hasWaited = false
 }
 
@@ -261,6 +255,7 @@ func (src *sources) addDetails(ctx context.Context, snapshot *doctor.Snapshot) {
 	}
 	src.step(ctx, func(ctx context.Context) {
 		snapshot.QueryAccounts(ctx, src.flags.account)
+		snapshot.QueryUnseenPeers(ctx)
 		if src.pub != nil {
 			snapshot.AskStreams(ctx, src.watchedAsk, src.subject)
 		}

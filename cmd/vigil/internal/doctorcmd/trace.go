@@ -5,8 +5,8 @@ import (
 	"crypto/rand"
 	"errors"
 
+	"vigil/internal/client"
 	"vigil/internal/programs/doctor"
-	"vigil/internal/subject"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -18,33 +18,39 @@ const mappingSamples = 256
 // maxTracedReceivers limits the size of all samples: each trace lists every receiver.
 const maxTracedReceivers = 100 * mappingSamples
 
-// trace asks the server where a message to the subject would go. It returns nil if the server cannot answer. The errors
-// need no report: without a trace, the diagnosis reports a gap.
-func (src *sources) trace(ctx context.Context) (traces []doctor.Trace) {
-	if src.cannotTrace || subject.Check(src.subject) != nil { // a message cannot have wildcards
-		return nil
-	}
-	var err error
-	if src.tracer == nil {
-		src.tracer, err = src.conn.Subscriber(ctx, doctor.Name)
-	}
-	if err == nil {
-		traces, err = tracer{src.pub, src.tracer, src.conn.InboxPrefix()}.trace(ctx, src.subject)
-	}
-	src.cannotTrace = err != nil && src.connectionLoss() == ""
-	return traces
-}
+// errNoTraces means that the server has delivered the test message to the doctor's inbox.
+var errNoTraces = errors.New("the server is older than nats-server 2.11")
 
-// tracer traces messages at the server of pub.
+// tracer traces messages at one server. pub and sub share a connection, so the answers need no route.
 type tracer struct {
 	pub         *publisher.Publisher
 	sub         *subscriber.Subscriber
+	client      *client.Client // of both
 	inboxPrefix string
+}
+
+// newTracer closes sub if it fails.
+func newTracer(sub *subscriber.Subscriber, inboxPrefix string) (_ *tracer, err error) {
+	t := &tracer{sub: sub, inboxPrefix: inboxPrefix}
+	// A subscriber shares its client only once, so the tracer records it for the publisher's call.
+	type recorder struct {
+		*subscriber.Subscriber
+		client.ShareFunc
+	}
+	t.pub, err = publisher.From(recorder{sub, func(onRefused func(*subscriber.PermissionError, int64)) (client.Shared, error) {
+		shared, err := client.Share(sub, onRefused)
+		t.client = shared.Client
+		return shared, err
+	}})
+	if err != nil {
+		return nil, errors.Join(err, sub.Close())
+	}
+	return t, nil
 }
 
 func (t tracer) newInbox() string { return t.inboxPrefix + "." + rand.Text() }
 
-// trace returns one trace or, if subj has a mapping, up to mappingSamples.
+// trace returns one trace or, if subj has a mapping, up to mappingSamples. With an error, it returns those that have arrived.
 func (t tracer) trace(ctx context.Context, subj string) ([]doctor.Trace, error) {
 	// A server that does not know traces would deliver the message. So the first one goes to the doctor's own inbox.
 	own := t.newInbox()
@@ -56,8 +62,8 @@ func (t tracer) trace(ctx context.Context, subj string) ([]doctor.Trace, error) 
 		return first, err
 	}
 	n := min(mappingSamples-1, 1+maxTracedReceivers/max(len(first[0].Receivers), 1))
-	more, _ := t.traceMessages(ctx, subj, t.newInbox(), n) // on a slow link, some are better than none
-	return append(first, more...), nil
+	more, err := t.traceMessages(ctx, subj, t.newInbox(), n)
+	return append(first, more...), err
 }
 
 // traceMessages publishes n empty messages that the server must only trace, and receives the traces at inbox. With an
@@ -85,7 +91,7 @@ func (t tracer) traceMessages(ctx context.Context, subj, inbox string, n int) (t
 			return traces, err
 		}
 		if len(m.Data) == 0 {
-			return traces, errors.New("the server has delivered the message")
+			return traces, errNoTraces
 		}
 		trace, err := doctor.ParseTrace(m.Data)
 		if trace != nil {

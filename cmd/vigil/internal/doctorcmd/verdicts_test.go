@@ -175,7 +175,11 @@ func TestDoctorRoutePermissions(t *testing.T) {
 				status, want = ok, "there is a subscriber"
 			}
 			expect(t, "jobs.a", monitor(n1, n2), status, want)
-			expect(t, "jobs.a", monitor(n2), status, want)
+			if strings.HasPrefix(tc.n1, "import") { // the route would not show a subscriber at n1
+				expect(t, "jobs.a", monitor(n2), unknown, "1 other server of the cluster: n1")
+			} else {
+				expect(t, "jobs.a", monitor(n2), status, want)
+			}
 			if (i < 2 || testenv.All()) && natsserver.AtLeast("2.11") {
 				expect(t, "jobs.a", as("sys", n1), status, want)
 				expectOfPair(t, watch(t, "jobs.a", as("app", n1)), status, want)
@@ -232,7 +236,9 @@ func TestDoctorGateway(t *testing.T) {
 	awaitInterest(t, west, east, nc)
 	awaitInterest(t, east, west, login(t, west, "app"))
 	expect(t, "jobs", monitor(east, west), ok, "")
-	expect(t, "jobs", as("app", west), ok, "")
+	expectOfPair(t, watch(t, "jobs", as("app", west)), ok, "")
+	expectOfPair(t, watch(t, "jobs", as("app", east)), ok, "") // a gateway has no permissions
+	expect(t, "jobs", monitor(east), unknown, "1 other cluster: west")
 	expect(t, "jobs", monitor(east, north), critical, "the gateway to cluster east is not connected")
 	expect(t, "jobs", monitor(north), critical, "cluster east is in the gateways of n1")
 }
@@ -254,7 +260,8 @@ func TestDoctorLeafNode(t *testing.T) {
 	both := monitor(hub, leaf)
 	expect(t, "up.a", both, ok, "there is a subscriber")
 	expect(t, "down.a", both, ok, "there is a subscriber")
-	expect(t, "down.a", as("app", hub), ok, "")
+	// The account has another name at the leaf node, so an ordinary user cannot follow the messages.
+	expectOnce(t, watch(t, "down.a", as("app", hub)), "in 2 accounts", unknown, "pass each server to --monitor")
 	expect(t, "up.secret", both, unknown, "published at shop may not reach")
 	expect(t, "down.secret", both, unknown, "published at hub may not reach")
 	expect(t, "down.a", both+" --account APP", ok, "there is a subscriber")
@@ -288,7 +295,10 @@ func TestDoctorCountsClientsAtTwoServers(t *testing.T) {
 			return r.Status == ok && len(r.Subscribers) == 2 && strings.Count(r.Text(), "n1+n2") == 2
 		}
 		testenv.Eventually(t, subject+" has two subscribers at both servers", hasTwoPairs)
-		expect(t, subject, monitor(n1), ok, "there are 2 subscribers")
+		expect(t, subject, monitor(n1), unknown, "1 other server of the cluster: n2")
+		if r := watch(t, subject, monitor(n1))(); len(r.Subscribers) != 2 {
+			t.Errorf("want 2 subscribers:\n%s", r.Text())
+		}
 		for _, s := range r.Subscribers { // the first connection of one client, and the second one of the other
 			testenv.Must(t, n1.DisconnectClientByID(s.CID))
 		}

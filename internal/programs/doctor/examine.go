@@ -1,0 +1,116 @@
+package doctor
+
+//vigil:pure
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// diagnosis builds a report. Its methods add findings to it.
+type diagnosis struct {
+	subject  string // the subject to which messages are published
+	account  string // the account in which they are published; "" for any
+	current  *Snapshot
+	previous *Snapshot // nil without an earlier snapshot
+	report   Report
+
+	targets   map[string][]string // by account: the subjects with which the messages arrive there
+	gaps      []Gap               // found by the diagnosis, in addition to those of the snapshot
+	shares    []share             // results of the rules that have several
+	checked   map[string]bool     // by checkReach
+	interests []interest          // of the subscribers and streams
+	owners    owners
+	matched   int      // number of subscriptions that get the messages
+	streams   []string // names of the streams that store the messages
+	readers   int      // number of consumers for the messages; a stream that publishes them again counts as one
+}
+
+// examine finds the problems that the snapshots show.
+func examine(subject, account string, current, previous *Snapshot) *diagnosis {
+	account = cmp.Or(account, current.Account)
+	d := &diagnosis{subject: subject, account: account, current: current, previous: previous, report: Report{
+		Time: current.At, Subject: subject, Findings: []Finding{}, Subscribers: []Subscriber{}, Unseen: slices.Clone(current.Unseen),
+	}}
+	d.checked, d.owners = make(map[string]bool), current.findOwners()
+	d.checkServers()
+	if current.ConnectionLoss != "" {
+		// Without a connection, no server lists its clients. The finding below has the reason, so remove
+		// subscribersUnknown, which blames the user's permissions.
+		d.report.Unseen = slices.DeleteFunc(d.report.Unseen, func(unseen string) bool { return unseen == subscribersUnknown })
+		d.add(Finding{Level: Critical, Kind: kindServer, Text: current.ConnectionLoss,
+			Remedy: "check that the server runs and can be reached; other clients have probably lost their connection, too"})
+	}
+	d.findTargets()
+	d.checkSubscribers()
+	d.checkPermissions()
+	d.reportProbe()
+	failedLogins := d.checkDisconnected()
+	d.checkSimilar()
+	d.checkStreams()
+	d.checkStreamReach()
+	d.checkShares()
+	d.checkTraces()
+	d.checkAbsence()
+	d.explainAbsence()
+	d.adviseQueueGroups()
+	// Failed logins come last, because they may have nothing to do with the subject.
+	d.report.Findings = append(d.report.Findings, failedLogins...)
+	return d
+}
+
+func (d *diagnosis) add(f Finding) { d.report.Findings = append(d.report.Findings, f) }
+
+// accountSuffix returns the end of a sentence, such as " in account APP". It is "" if the server has no
+// accounts.
+func accountSuffix(account string) string {
+	if account == "" || account == globalAccount {
+		return ""
+	}
+	return " in account " + printable(account)
+}
+
+// inAccount reports whether the client is in the account in which the messages are published.
+func (d *diagnosis) inAccount(c *Client) bool { return d.account == "" || c.account() == d.account }
+
+// finish sorts the findings and subscribers, the worst first, and sets the summary.
+func (d *diagnosis) finish() {
+	r := &d.report
+	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
+	slices.SortStableFunc(r.Subscribers, func(a, b Subscriber) int {
+		return cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State))
+	})
+	quietCount := 0
+	for _, s := range r.Subscribers {
+		if s.State == quiet {
+			quietCount++
+		}
+	}
+	if quietCount > 0 {
+		r.Unseen = append(r.Unseen, "whether the quiet subscribers still read: nats-server detects a dead client only after minutes; run this command on the server's host with --probe, and the kernel shows a dead host within seconds, but not a stopped program")
+	}
+	// Without a list of the clients, only an answer to --probe shows that the messages arrive.
+	probe := cmp.Or(d.probe(), &Probe{})
+	subscribersKnown := len(d.current.Servers) > 0 || probe.Replies > 0 || probe.Stream != ""
+	switch {
+	case len(r.Findings) > 0 && r.Findings[0].Level > Note:
+		r.Status, r.Summary = r.Findings[0].Level, r.Findings[0].Text
+	case !subscribersKnown:
+		r.Status, r.Summary = Unknown, "the server did not list the subscribers"
+	case quietCount == 1 && d.matched == 1:
+		r.Summary = "there is a subscriber; nats-server does not report whether it still reads"
+	case quietCount > 0 && quietCount == d.matched:
+		r.Summary = fmt.Sprintf("there are %d subscribers; nats-server does not report whether they still read", d.matched)
+	case quietCount > 0:
+		r.Summary = fmt.Sprintf("there are %d subscribers; nats-server does not report whether %d of them still read", d.matched, quietCount)
+	case d.matched == 1:
+		r.Summary = "there is a subscriber, and no problem was found"
+	case d.matched > 1:
+		r.Summary = fmt.Sprintf("there are %d subscribers, and no problem was found", d.matched)
+	case d.readers > 0:
+		r.Summary = fmt.Sprintf("stream %s stores the messages, and no problem was found", printable(d.streams[0]))
+	default: // only --probe has shown that there is a subscriber
+		r.Summary = "there is at least one subscriber"
+	}
+}
