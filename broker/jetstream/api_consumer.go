@@ -180,6 +180,7 @@ func (e *engine) consumerPause(r *api.Request) (any, *api.Error) {
 	}
 	if !until.Equal(c.Config.PauseUntil) {
 		c.Pause(until)
+		c.countMemory()
 		c.SaveConfig(c.encodeConfig())
 		c.wake()
 	}

@@ -18,8 +18,14 @@ import (
 
 // info returns the stream's configuration and state for the API.
 func (s *stream) info() api.StreamInfo {
+	info := s.infoWithoutConfig()
+	info.Config = s.config.WithLevels()
+	return info
+}
+
+func (s *stream) infoWithoutConfig() api.StreamInfo {
 	state := s.stored.State()
-	info := api.StreamInfo{Config: s.config.WithLevels(), Created: s.created, Domain: s.domain, Now: s.clock.Date(), State: service.StreamState{
+	info := api.StreamInfo{Created: s.created, Domain: s.domain, Now: s.clock.Date(), State: service.StreamState{
 		Messages: state.Messages, Bytes: state.Bytes,
 		FirstSeq: state.First, FirstTime: clock.UnixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: clock.UnixTime(state.LastTime),

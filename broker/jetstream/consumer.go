@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
@@ -17,6 +18,8 @@ type streamConsumer struct {
 	created time.Time
 	timer   tasks.Timer
 	memory  assetMemory
+	// configLength is the length of the configuration in a report, in bytes.
+	configLength int64
 	// refiltered is set if the consumer may hold messages that match only its earlier filters. The index of consumers
 	// then finds it for every subject.
 	refiltered bool
@@ -27,9 +30,11 @@ type streamConsumer struct {
 // wake makes the next call of runTimers run the consumer.
 func (c *streamConsumer) wake() { c.stream.scheduler.SetBy(&c.timer, c.stream.clock.Now) }
 
-// countMemory counts the consumer in the memory budget, after its configuration or its stream has changed.
+// countMemory counts the consumer in the memory budget, and sets configLength. Call it after its configuration or its
+// stream has changed.
 func (c *streamConsumer) countMemory() {
 	c.memory.count(&c.stream.usage.assets, c.Config.Size(), c.MessageMemory())
+	c.configLength = service.EncodedLength(new(c.Config.WithLevels()))
 }
 
 // countMessageMemory is like countMemory, after other changes. It is fast enough for each ack.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 )
@@ -160,10 +161,15 @@ type streamUsage struct {
 	own    assetMemory
 	// isListed is set while the stream is in brokerUsage.changed, and after it has released its space.
 	isListed bool
+	// configLength is the length of the configuration in a report, in bytes.
+	configLength int64
 }
 
-// countConfig counts the memory for a new or changed configuration.
-func (u *streamUsage) countConfig(config *api.StreamConfig) { u.own.count(&u.assets, config.Size(), 0) }
+// countConfig counts the memory and the length of a new or changed configuration.
+func (u *streamUsage) countConfig(config *api.StreamConfig) {
+	u.own.count(&u.assets, config.Size(), 0)
+	u.configLength = service.EncodedLength(new(config.WithLevels()))
+}
 
 // reserve sets the space that the stream reserves. maxBytes can be -1, for no limit.
 func (s *stream) reserve(maxBytes int64) {

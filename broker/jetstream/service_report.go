@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -57,13 +58,13 @@ func (s *streamService) StreamDomain() string { return s.cfg.Domain }
 type report struct {
 	*service.StreamReport
 	query service.StreamQuery
-	// parts has a function for each stream and consumer that is not described yet.
+	// streams has the selected streams for each element of Accounts.
+	streams [][]*stream
+	// parts is the work that remains. Each function counts or describes one stream or consumer, and can add parts.
 	parts []func()
-	// length is the minimum length of the selected streams in JSON. It is only counted if the query has a limit.
-	length int64
 }
 
-// fill describes the next streams and consumers.
+// fill does the next parts.
 func (r *report) fill(s *session) {
 	for _, c := range s.conns {
 		c.engine.setTime(time.Now())
@@ -121,87 +122,76 @@ func (r *report) begin(s *session) {
 			continue
 		}
 		if index >= q.Offset && len(r.Accounts) < q.Limit {
-			r.addLength(e)
-			if r.TooLong {
-				r.Accounts, r.parts = nil, nil
-				return
-			}
-			r.Accounts = append(r.Accounts, r.account(e, info))
+			r.addAccount(e, info)
 		}
 		index++
+	}
+	if q.MaxLength > 0 {
+		r.checkLength()
+	} else {
+		r.addStreams()
 	}
 	r.fill(s)
 }
 
-// The minimum lengths in JSON, without the strings and lists that clients choose, in bytes.
-const (
-	minStreamLength, minStreamConfigLength     = 200, 400
-	minConsumerLength, minConsumerConfigLength = 280, 180
-)
-
-// addLength adds the streams of an account to length, and sets TooLong. It describes nothing, so a refusal is cheap.
-func (r *report) addLength(e *engine) {
-	q := &r.query
-	if q.MaxLength == 0 || !q.Streams {
-		return
+// checkLength adds parts that count the length of the report. The last one sets TooLong, or calls addStreams.
+func (r *report) checkLength() {
+	length := &reportLength{query: r.query, bytes: service.EncodedLength(r.StreamReport)}
+	for _, streams := range r.streams {
+		length.addAccount(streams)
 	}
-	leader := len(e.serverName)
-	add := func(state, config int64) {
-		r.length += state + int64(leader)
-		if q.Config {
-			r.length += config
-		}
-		r.TooLong = r.length > q.MaxLength
-	}
-	for name, s := range e.streams {
-		add(int64(minStreamLength+len(name))+s.config.InfoLength(), minStreamConfigLength+s.usage.own.config.JSON)
-		for _, c := range s.consumers.inOrder {
-			if !q.Consumers || r.TooLong {
-				break
-			}
-			if !c.Config.Direct {
-				add(int64(minConsumerLength+len(name)+len(c.Name)), minConsumerConfigLength+c.memory.config.JSON)
-			}
-		}
-		if r.TooLong {
-			return
+	var part func()
+	part = func() {
+		switch {
+		case length.isTooLong():
+			r.TooLong, r.Accounts = true, nil
+		case length.isDone():
+			r.addStreams()
+		default:
+			length.countNext()
+			r.parts = append(r.parts, part)
 		}
 	}
+	part()
 }
 
-// account describes an account, and adds a part for each of its streams.
-func (r *report) account(e *engine, info api.AccountInfo) service.AccountReport {
+// addAccount adds the totals of an account, and selects its streams.
+func (r *report) addAccount(e *engine, info api.AccountInfo) {
 	// For an account, nats-server reports the limits as reserved. No limit is -1, converted to uint64.
 	a := service.AccountReport{Name: e.accountName, ID: e.accountName, StreamUsage: service.StreamUsage{
 		Memory: info.Memory, Disk: info.Storage, ReservedMemory: uint64(info.Limits.MaxMemory), ReservedDisk: uint64(info.Limits.MaxStorage)}}
 	a.API.Total, a.API.Errors = e.requests, e.errors
-	if !r.query.Streams || len(e.streams) == 0 {
-		return a
+	var streams []*stream
+	if r.query.Streams {
+		streams = slices.Collect(maps.Values(e.streams))
 	}
-	a.Streams = make([]service.StreamDetail, 0, len(e.streams))
-	for _, s := range e.streams {
-		a.Streams = append(a.Streams, service.StreamDetail{})
-		detail := &a.Streams[len(a.Streams)-1]
-		r.parts = append(r.parts, func() { r.stream(s, detail) })
+	r.Accounts, r.streams = append(r.Accounts, a), append(r.streams, streams)
+}
+
+// addStreams adds a part for each selected stream.
+func (r *report) addStreams() {
+	for account, streams := range r.streams {
+		details := make([]service.StreamDetail, len(streams))
+		r.Accounts[account].Streams = details
+		for i, s := range streams {
+			r.parts = append(r.parts, func() { r.stream(s, &details[i]) })
+		}
 	}
-	return a
 }
 
 // stream describes a stream, and adds a part for each of its consumers.
 func (r *report) stream(s *stream, detail *service.StreamDetail) {
-	info := s.info()
-	*detail = service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(), Mirror: info.Mirror, Sources: info.Sources}
-	describe := (*streamConsumer).infoWithoutConfig
+	*detail = streamDetail(s)
 	if r.query.Config {
-		detail.Config, describe = &info.Config, (*streamConsumer).info
+		detail.Config = new(s.config.WithLevels())
 	}
-	for _, c := range s.consumers.inOrder {
-		if r.query.Consumers && !c.Config.Direct {
-			r.parts = append(r.parts, func() {
-				info := describe(c)
-				info.Cluster = detail.Cluster
-				detail.Consumers = append(detail.Consumers, info)
-			})
-		}
+	for _, c := range selectConsumers(s, &r.query) {
+		r.parts = append(r.parts, func() {
+			info := consumerDetail(c, detail)
+			if r.query.Config {
+				info.Config = new(c.Config.WithLevels())
+			}
+			detail.Consumers = append(detail.Consumers, info)
+		})
 	}
 }

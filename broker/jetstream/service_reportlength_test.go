@@ -2,52 +2,114 @@ package jetstream
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
-// A report that fits is never refused. One with twice the allowed length is refused before anything is described.
+// A report is refused if and only if its JSON is too long, with nine digits for each fraction of a second.
 func TestReportLength(t *testing.T) {
-	const consumer, stream = `CONSUMER.CREATE.S.c# {"stream_name":"S","config":{"durable_name":"c#"%s}}`, `STREAM.CREATE.n# {"name":"n#","storage":"memory"%s}`
-	metadata := `,"metadata":{"k":"` + strings.Repeat("ä<", 1000) + `"}`
-	for name, request := range map[string]string{
-		"consumers":       fmt.Sprintf(consumer, ""),
-		"push consumers":  fmt.Sprintf(consumer, `,"deliver_subject":"d.d"`),
-		"large consumers": fmt.Sprintf(consumer, metadata),
-		"streams":         fmt.Sprintf(stream, ""),
-		"large streams":   fmt.Sprintf(stream, metadata),
-		"sources":         fmt.Sprintf(stream, `,"sources":[{"name":"S","filter_subject":"`+strings.Repeat("x", 1000)+`"}]`),
-	} {
-		t.Run(name, func(t *testing.T) {
-			streams := New(Config{}).(*streamService)
-			b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{streams}})
-			testenv.Must(t, err)
-			defer stop(t, b)
-			nc := connect(t, b.URL())
-			ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","subjects":["*"],"storage":"memory"}`)
-			for i := range 100 {
-				numbered := strings.NewReplacer("#", fmt.Sprint(i), `"storage"`, fmt.Sprintf(`"subjects":["n.%d"],"storage"`, i))
-				if err := ask(t, nc, api.Prefix+numbered.Replace(request))["error"]; err != nil {
-					t.Fatal(err)
+	fraction := regexp.MustCompile(`\.\d+Z"`)
+	for seed := range uint64(5) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			streams := startRandomStreams(t, random)
+			check := func(s *session) { // in one call of the session, so that the state does not change
+				for bits := range 32 {
+					q := service.StreamQuery{Accounts: bits&1 != 0, Streams: bits&2 != 0, Consumers: bits&4 != 0, Config: bits&8 != 0,
+						Account: []string{"", "A"}[bits/16], Offset: random.IntN(4) / 3, Limit: 1 + random.IntN(3)}
+					text := api.Encode(reportAtOnce(s, q))
+					q.MaxLength = int64(len(fraction.ReplaceAll(text, []byte(`.123456789Z"`))))
+					if r := reportAtOnce(s, q); r.TooLong || service.EncodedLength(r) != q.MaxLength {
+						t.Errorf("%+v: the report fits, but is refused or incomplete", q)
+					}
+					q.MaxLength--
+					if r := reportAtOnce(s, q); !r.TooLong || len(r.Accounts) > 0 {
+						t.Errorf("%+v: the report is one byte too long, but is built", q)
+					}
 				}
 			}
-			for _, config := range []bool{false, true} {
-				report := func(maxLength int) *service.StreamReport {
-					return streams.ReportStreams(service.StreamQuery{Accounts: true, Limit: 1, Streams: true, Consumers: true, Config: config, MaxLength: int64(maxLength)})
-				}
-				length := len(api.Encode(report(0).Accounts))
-				if report(length).TooLong {
-					t.Errorf("config %v: a report of %d bytes is refused although it fits", config, length)
-				}
-				if r := report(length / 2); !r.TooLong || len(r.Accounts) > 0 {
-					t.Errorf("config %v: a report of %d bytes is built although only half of it fits", config, length)
-				}
+			for called := false; !called; { // call gives up on a slow machine
+				called = streams.call(check)
 			}
 		})
+	}
+}
+
+func reportAtOnce(s *session, q service.StreamQuery) *service.StreamReport {
+	r := &report{query: q}
+	r.begin(s)
+	for len(r.parts) > 0 {
+		r.fill(s)
+	}
+	return r.StreamReport
+}
+
+func startRandomStreams(t *testing.T, random *rand.Rand) *streamService {
+	streams := NewFor(Config{}, []Account{{Name: "A"}, {Name: "B&ä"}}).(*streamService)
+	cfg := broker.Config{Port: broker.RandomPort, AuthTimeout: testenv.Patience, Participants: []broker.Participant{streams}}
+	for _, name := range []string{"A", "B&ä"} {
+		cfg.Accounts = append(cfg.Accounts, broker.Account{Name: name})
+		cfg.Users = append(cfg.Users, broker.User{Name: name, Account: name, Proof: broker.Password("secret")})
+	}
+	b, err := broker.Start(cfg)
+	testenv.Must(t, err)
+	t.Cleanup(func() { stop(t, b) })
+	for _, user := range cfg.Users {
+		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user.Name, "secret"))
+		testenv.Must(t, err)
+		t.Cleanup(nc.Close)
+		addRandomStreams(t, nc, random)
+	}
+	return streams
+}
+
+// addRandomStreams creates streams and consumers, and changes some of their states and configurations.
+func addRandomStreams(t *testing.T, nc *nats.Conn, random *rand.Rand) {
+	pick := func(options ...string) string { return options[random.IntN(len(options))] }
+	texts := func() string {
+		text := api.Quote(strings.Repeat(pick("x", "ä<", "\"\n", "\u2028\x01"), random.IntN(50)))
+		return pick("", `,"description":`+text, `,"metadata":{"_nats.ver":"1","_nats.x":"",`+text+`:`+text+`}`)
+	}
+	request := func(format string, args ...any) {
+		text := api.Prefix + fmt.Sprintf(format, args...)
+		if err := ask(t, nc, text)["error"]; err != nil {
+			t.Fatal(text, err)
+		}
+	}
+	for i, input := range []string{
+		fmt.Sprintf(`"subjects":["s.>"],"max_msgs_per_subject":4,"first_seq":%d`, 1<<random.IntN(30)),
+		`"mirror":{"name":"S&0"}`,
+		`"sources":[{"name":"S&0","subject_transforms":[{"src":"s.>","dest":"s.t.>"}]},{"name":"missing","filter_subject":"s.>"}]`,
+		`"sources":[{"name":"far","external":{"api":"far.API","deliver":"far.d"}}]`,
+	} {
+		stream := fmt.Sprint("S&", i)
+		for _, verb := range []string{"CREATE", "UPDATE"}[:1+random.IntN(2)] {
+			request(`STREAM.%s.%s {"name":%[2]q,"storage":"memory",%s%s}`, verb, stream, input, texts())
+		}
+		for range random.IntN(30) {
+			ask(t, nc, pick("s.a data", "s.b data"))
+		}
+		for j := range random.IntN(6) {
+			name := fmt.Sprint(pick("c", "<ä"), j)
+			options := pick("", `,"deliver_subject":"d"`, `,"filter_subjects":["s.a","s.t.>"],"backoff":[60000000000,120000000000]`,
+				`,"priority_groups":["g"],"priority_policy":"pinned_client"`, `,"deliver_policy":"by_start_time","opt_start_time":"2020-01-01T00:00:00+02:00"`)
+			for range 1 + random.IntN(2) {
+				request(`CONSUMER.CREATE.%s.%s {"stream_name":%[1]q,"config":{"durable_name":%q,"ack_policy":"explicit"%s%s}}`, stream, name, options, texts())
+			}
+			inbox, err := nc.SubscribeSync(pick("d", "inbox"))
+			testenv.Must(t, err)
+			testenv.Must(t, nc.PublishRequest(api.Prefix+"CONSUMER.MSG.NEXT."+stream+"."+name, inbox.Subject, []byte(pick("20", `{"batch":1,"group":"g"}`))))
+			request(`CONSUMER.PAUSE.%s.%s {%s}`, stream, name, pick("", `"pause_until":"2200-01-01T00:00:00.5Z"`))
+		}
 	}
 }

@@ -16,17 +16,20 @@ const maxAnswer = 32 << 20
 var errTooLong = fmt.Errorf("the answer would exceed the limit of %d MiB; select one account, "+
 	"or ask for fewer details: leave out config, consumers or subscriptions", maxAnswer>>20)
 
-// connCost and subCost are the approximate length of a connection and of a subscription in an
-// answer, in bytes. They do not include strings that clients choose, such as names. The real length
-// is usually lower.
+// Upper bounds for parts of an answer, in bytes.
 const (
-	connCost = 500
-	subCost  = 150
-	certCost = 70 // for each certificate of a connection
+	subCost      = 150 // a subscription without its strings
+	subListCost  = len(`,"subscriptions_list_detail":[]`)
+	envelopeCost = 1024 // the fields around the list or report, without the strings in Server
 )
 
 // answerSpace is the number of bytes that can still be added to an answer, see maxAnswer.
 type answerSpace int
+
+// space returns the space for the list or report in an answer.
+func (m *Monitor) space() answerSpace {
+	return answerSpace(maxAnswer - envelopeCost - service.EncodedLength(&m.server))
+}
 
 // reserve subtracts the space for an element of a list. The element needs size bytes, and also
 // space for the strings in texts. If there is not enough space, reserve returns false for this
@@ -42,12 +45,9 @@ func (r *answerSpace) reserve(size int, texts ...string) bool {
 	return true
 }
 
-// reserveConn is like reserve, for a connection without its subscriptions.
-func (r *answerSpace) reserveConn(c *Conn) bool {
-	for _, cert := range c.TLSPeerCerts {
-		r.reserve(certCost, cert.Subject, cert.KeySum, cert.Sum)
-	}
-	return r.reserve(connCost, c.Name, c.Lang, c.Version, c.User, c.Account, c.Reason, c.TLSCipher)
+// reserveConn is like reserve, for a *Conn or *leafInfo that has no subscriptions yet.
+func (r *answerSpace) reserveConn(conn any) bool {
+	return r.reserve(int(service.EncodedLength(conn)) + subListCost + len(","))
 }
 
 // fit reserves space for subscriptions. It returns subs, without the ones at the end for which
@@ -61,14 +61,14 @@ func (r *answerSpace) fit(subs []Sub) []Sub {
 	return subs
 }
 
-// encode returns an answer as JSON, or errTooLong. It is the last check: answers that clients can make long are
-// shortened or refused before they are built.
+// encode returns an answer as JSON, or errTooLong before it encodes anything. Answers that clients can make long are
+// shortened or refused earlier. This check is for the others, such as lists of accounts, and for streams that have grown
+// while their report was built.
 func encode(answer any) ([]byte, error) {
-	text, err := json.Marshal(answer)
-	if len(text) > maxAnswer {
+	if service.EncodedLength(answer) > maxAnswer {
 		return nil, errTooLong
 	}
-	return text, err
+	return json.Marshal(answer)
 }
 
 // indent returns JSON with indentation for people. It returns a long text as it is, because indentation multiplies the

@@ -2,8 +2,10 @@ package monitor
 
 import (
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -31,7 +33,7 @@ func (s hugeSource) Leaves() []Leaf {
 func (hugeSource) Conns(string, bool, bool) []*Conn { return nil }
 
 func (hugeSource) Streams(q service.StreamQuery) *service.StreamReport {
-	return &service.StreamReport{TooLong: q.Consumers && q.MaxLength == maxAnswer}
+	return &service.StreamReport{TooLong: q.Consumers && q.MaxLength > 0 && q.MaxLength < maxAnswer}
 }
 
 func TestLongAnswersAreRefused(t *testing.T) {
@@ -52,6 +54,53 @@ func TestLongAnswersAreRefused(t *testing.T) {
 	} {
 		if answer := string(m.Reply(name, payload, Requester{})); !strings.Contains(answer, errTooLong.Error()) {
 			t.Errorf("%s: %.400s", name, answer)
+		}
+	}
+}
+
+// fullSource fills the space of /jsz to the last byte. Its connections are too long for /connz and /leafz.
+type fullSource struct{ hugeSource }
+
+func (fullSource) Streams(q service.StreamQuery) *service.StreamReport {
+	r := &service.StreamReport{Accounts: make([]service.AccountReport, 1)}
+	r.Accounts[0].Name = strings.Repeat("x", int(q.MaxLength-service.EncodedLength(r)))
+	return r
+}
+
+func (s fullSource) Conns(string, bool, bool) []*Conn {
+	const n = math.MaxInt64
+	c := &Conn{Name: s.name[:4000], IP: "2001:db8:1111:2222:3333:4444:5555:6666", Start: now(), LastActivity: now(), Stop: new(now()),
+		CID: n, InMsgs: n, OutMsgs: n, InBytes: n, OutBytes: n, Stalls: n, Unheard: n, Unanswered: n}
+	return slices.Repeat([]*Conn{c}, 10_000)
+}
+
+func (s fullSource) Leaves() []Leaf {
+	return slices.Repeat([]Leaf{{Conn: &Conn{Name: s.name}}}, hugeCount)
+}
+
+func TestFullAnswersPassTheLastCheck(t *testing.T) {
+	name := strings.Repeat("x", 1<<20)
+	m := New(Server{ID: name[:56], Name: name[:5000], JetStream: true}, fullSource{hugeSource{name: name}})
+	for _, request := range []string{"JSZ", "CONNZ"} {
+		answer := m.Reply(request, `{"limit":10000}`, Requester{})
+		if len(answer) > maxAnswer || len(answer) < maxAnswer/100*98 {
+			t.Errorf("%s has %d bytes", request, len(answer))
+		}
+	}
+	if _, err := m.leafz(nil); err != errTooLong {
+		t.Errorf("/leafz with long names: %v", err)
+	}
+}
+
+func TestLongListsOfAccountsAreNotEncoded(t *testing.T) {
+	m := New(Server{}, hugeSource{name: strings.Repeat("x", 1<<20)})
+	for request, payload := range map[string]string{"ACCOUNTZ": "", StatzRequest: `{"include_unused":true}`} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		answer := m.Reply(request, payload, Requester{})
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > maxAnswer/4 || !strings.Contains(string(answer), errTooLong.Error()) {
+			t.Errorf("%s allocates %d bytes: %.400s", request, allocated, answer)
 		}
 	}
 }

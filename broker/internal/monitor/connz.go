@@ -120,7 +120,7 @@ func (m *Monitor) Connz(q url.Values) (*Connz, error) {
 	})
 	from, to := Page(len(list), o.offset, o.limit)
 	answer.Conns = append([]*Conn{}, list[from:to]...)
-	space := answerSpace(maxAnswer)
+	space := m.space()
 	for i, c := range answer.Conns {
 		if o.auth {
 			c.addAuth()

@@ -27,7 +27,7 @@ func (m *Monitor) jsz(q url.Values) (jszAnswer, error) {
 		p.boolean(name)
 	}
 	o := service.StreamQuery{Account: q.Get("acc"), Accounts: p.boolean("accounts"), Streams: p.boolean("streams"),
-		Consumers: p.boolean("consumers"), Config: p.boolean("config"), MaxLength: maxAnswer}
+		Consumers: p.boolean("consumers"), Config: p.boolean("config"), MaxLength: int64(m.space())}
 	o.Offset, o.Limit = p.page()
 	o.Streams = o.Streams || o.Consumers
 	o.Accounts = o.Accounts || o.Streams

@@ -57,7 +57,7 @@ func (m *Monitor) leafz(q url.Values) (*leafz, error) {
 	p := query{values: q}
 	subs, account := p.boolean("subs"), q.Get("acc")
 	answer := &leafz{ID: m.server.ID, Now: now(), Leafs: []leafInfo{}}
-	space := answerSpace(maxAnswer)
+	space := m.space()
 	for _, l := range m.source.Leaves() {
 		c := l.Conn
 		if c == nil || account != "" && account != l.Account {
@@ -67,6 +67,10 @@ func (m *Monitor) leafz(q url.Values) (*leafz, error) {
 			ID: c.CID, Name: c.Name, IsSpoke: !l.Accepted, IsIsolated: l.Isolated, Account: l.Account, IP: c.IP, Port: c.Port, RTT: c.RTT,
 			InMsgs: c.InMsgs, OutMsgs: c.OutMsgs, InBytes: c.InBytes, OutBytes: c.OutBytes,
 			NumSubs: c.NumSubs, Compression: "off", WebSocket: c.Type == "websocket",
+		}
+		fits := space.reserveConn(&info)
+		if !fits {
+			return nil, errTooLong
 		}
 		if subs {
 			for _, s := range c.SomeSubs(maxLeafSubs) {

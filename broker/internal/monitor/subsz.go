@@ -71,7 +71,7 @@ func (m *Monitor) Subsz(q url.Values) (*Subsz, error) {
 	default:
 		answer.Subs, answer.Total = m.pageOfSubs(o)
 	}
-	space := answerSpace(maxAnswer)
+	space := m.space()
 	answer.Subs = space.fit(answer.Subs)
 	return answer, nil
 }

@@ -28,7 +28,7 @@ type StreamQuery struct {
 	// Streams, Consumers and Config add the streams of these accounts, their consumers, and the
 	// configurations of both.
 	Streams, Consumers, Config bool
-	// MaxLength saves the work for a report whose JSON is certain to have more bytes. 0 is no limit.
+	// MaxLength limits the EncodedLength of the report, which is counted before the report is built. 0 is no limit.
 	MaxLength int64
 }
 

@@ -62,16 +62,6 @@ func (c *StreamConfig) Size() Size {
 	return s
 }
 
-// InfoLength returns the minimum length of the state of the mirror or sources in JSON. The state repeats most of their
-// configuration.
-func (c *SourcesConfig) InfoLength() int64 {
-	var s Size
-	for _, origin := range c.Origins() {
-		s.addOrigin(origin)
-	}
-	return s.JSON
-}
-
 func (s *Size) addOrigin(c *SourceConfig) {
 	if c == nil { // the configuration is not checked yet
 		return

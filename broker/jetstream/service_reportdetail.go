@@ -1,0 +1,28 @@
+package jetstream
+
+import (
+	"slices"
+
+	"vigil/broker/internal/service"
+)
+
+// streamDetail returns the entry for a stream in a report, without configuration and consumers.
+func streamDetail(s *stream) service.StreamDetail {
+	info := s.infoWithoutConfig()
+	return service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(), Mirror: info.Mirror, Sources: info.Sources}
+}
+
+// consumerDetail returns the entry for a consumer in a report, without configuration.
+func consumerDetail(c *streamConsumer, stream *service.StreamDetail) service.ConsumerInfo {
+	info := c.infoWithoutConfig()
+	info.Cluster = stream.Cluster
+	return info
+}
+
+// selectConsumers returns the consumers of a stream that belong in a report.
+func selectConsumers(s *stream, q *service.StreamQuery) []*streamConsumer {
+	if !q.Consumers {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(s.consumers.inOrder), func(c *streamConsumer) bool { return c.Config.Direct })
+}
