@@ -32,6 +32,8 @@ func (all absentees) add(id identity, g *gap, now time.Time) {
 	all[id] = a
 }
 
+func (all absentees) has(id identity) bool { return len(all[id].gaps) > 0 }
+
 // widen moves the beginning of a client's deaf window back, if the client is absent.
 func (all absentees) widen(id identity, from time.Time) {
 	if a, ok := all[id]; ok && from.Before(a.from) {

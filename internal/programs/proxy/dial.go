@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -21,32 +20,6 @@ import (
 	"vigil/internal/client/search"
 	"vigil/internal/wire"
 )
-
-// server is a connection to a server whose INFO has arrived. The proxy does not log in.
-type server struct {
-	*peer
-	url     string // for events
-	address string // as in search.Target
-	name    string // for which its certificate must be valid
-	id      liveness.ServerID
-	info    *wire.InfoLine
-	infoArg []byte // the JSON of info
-	early   []byte // what has arrived together with the INFO
-
-	hasPeers   atomic.Bool // an INFO has shown that the server is in a cluster, or is a leaf node
-	inLameDuck atomic.Bool
-	ownOKs     atomic.Int64 // the +OKs for the proxy's UNSUBs that are still to come, if the client is verbose
-}
-
-// addInfo is called for each INFO.
-func (s *server) addInfo(info *wire.InfoLine) {
-	if info.Cluster != "" {
-		s.hasPeers.Store(true)
-	}
-	if info.LameDuck {
-		s.inLameDuck.Store(true)
-	}
-}
 
 // dialer connects to the servers of a list.
 type dialer struct {

@@ -32,6 +32,7 @@
 //	leave      ends a session that still works: in lame duck mode, and when the proxy stops
 //	relay      passes operations from one peer to the other
 //	peer       one connection: writes whole operations, and is a liveness.Conn
+//	server     a peer with the facts of its INFO
 //	spool      keeps a client's last data for a paused server that was left
 //	memory     the limits for all sessions together
 //	pings      decides who gets a PONG
@@ -42,6 +43,7 @@
 //	refusal    the errors for input that the proxy does not accept; servererror reads those of a server
 //	status     follows each client from one session to the next, and emits events
 //	gap        collects the facts of a deaf window; subscriptions has those of the SUBs and UNSUBs
+//	roster     decides which sockets have a program behind them; census has their numbers
 //	absent     pairs a client that reconnects with its deaf window
 //	report     the state of all clients, for package health
 package proxy

@@ -50,6 +50,10 @@ type failedLogin struct {
 // send none.
 const loginPingWait = time.Second
 
+// idleLoginWait is the wait for that PING if the client has sent only its CONNECT. nats.go writes them separately, and its
+// login fails if it gets the proxy's PING in between.
+const idleLoginWait = 10 * time.Second
+
 const authTimeout = "Authentication Timeout"
 
 // isRefusal reports whether the server has ended a real attempt, and not a port scan. A full server sends its -ERR before

@@ -89,7 +89,7 @@ func (s *session) closeClient() {
 // it wakes up or ends. Otherwise the proxy could not tell it from a program that has gone.
 func (s *session) releaseClient(isCutOff bool) {
 	defer s.client.Close()
-	defer s.proxy.status.endHang(s)
+	defer s.proxy.status.release(s)
 	silentSince := s.client.Activity.LastHeard()
 	if !isCutOff || time.Since(silentSince) < hangTime {
 		return

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"sync"
+	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
@@ -35,7 +36,9 @@ func (s *session) relayClient(r *relay) error {
 		}
 		switch op.Kind {
 		case wire.Connect:
-			s.identity.Store(new(identityOf(op.Arg, s.identity.Load().host)))
+			id := identityOf(op.Arg, s.identity.Load().host)
+			s.identity.Store(&id)
+			s.proxy.status.beginLogin(s, id)
 		case wire.Ping:
 			s.hasPinged.Store(true)
 		case wire.Sub:
@@ -48,13 +51,14 @@ func (s *session) relayClient(r *relay) error {
 
 // awaitLoginPing handles a login that has not ended after loginPingWait.
 func (s *session) awaitLoginPing() {
-	if wait.For(s.loggingIn, loginPingWait) != nil {
-		return
-	}
-	if s.hasPinged.Load() {
-		close(s.slowLogin)
-	} else {
-		s.markLoggedIn()
+	for began := time.Now(); wait.For(s.loggingIn, loginPingWait) == nil; {
+		switch {
+		case s.hasPinged.Load():
+			close(s.slowLogin)
+			return
+		case s.isUsed(), time.Since(began) >= idleLoginWait:
+			s.markLoggedIn()
+		}
 	}
 }
 

@@ -46,24 +46,7 @@ func (p *Proxy) HealthHandler() http.Handler {
 func (st *status) census() census {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	n := census{byName: make(map[string]int)}
-	for s, c := range st.clients {
-		if c != nil {
-			n.loggedIn++
-			n.add(c.id, st.hangs[s])
-		}
-	}
-	hanging := make(map[identity]int) // after their sessions have ended
-	for s, since := range st.hangs {
-		if id := *s.identity.Load(); st.clients[s] == nil && st.awaits(id) {
-			hanging[id]++
-			n.add(id, since)
-		}
-	}
-	for id, times := range st.missing {
-		n.missing += max(0, len(times)-hanging[id])
-	}
-	return n
+	return st.count()
 }
 
 // worst returns the status for Report, and the error of the last attempt to connect.
@@ -85,8 +68,8 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 	}
 	for s, c := range st.clients {
 		switch {
-		case c == nil:
-		case st.hangs[s].IsZero() || c.stale != nil:
+		case c == nil, st.isAbandoned(s):
+		case c.hangsSince.IsZero() || c.stale != nil:
 			add(c.status())
 		default: // the proxy checks the servers in its place
 			add(st.servers)

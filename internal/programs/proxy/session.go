@@ -26,14 +26,14 @@ type session struct {
 	server *server // fixed before the relays start
 	began  time.Time
 
-	ctx            context.Context // ends with the call of end
-	cancel         context.CancelFunc
-	tasks          sync.WaitGroup
-	loggingIn      context.Context // ends with the login, or with ctx
-	slowLogin      chan struct{}   // closed after loginPingWait, if the client has sent its PING
-	hasReconnected bool            // set before the login ends loggingIn
-	markLoggedIn   func()
-	lameDuck       chan struct{} // has a token if the server is in lame duck mode
+	ctx          context.Context // ends with the call of end
+	cancel       context.CancelFunc
+	tasks        sync.WaitGroup
+	loggingIn    context.Context // ends with the login, or with ctx
+	slowLogin    chan struct{}   // closed after loginPingWait, if the client has sent its PING
+	isRetry      bool            // set before the login ends loggingIn
+	markLoggedIn func()
+	lameDuck     chan struct{} // has a token if the server is in lame duck mode
 
 	identity          atomic.Pointer[identity]
 	fatalErr          atomic.Pointer[string] // the text of the server's last operation, if that is an -ERR before a close
@@ -63,6 +63,9 @@ func (s *session) countSUBs() (n int64) {
 	return n
 }
 
+// isUsed reports whether the client has subscribed, or has published a message that is not confirmed.
+func (s *session) isUsed() bool { return s.countSUBs() > 0 || s.server.unconfirmed() > 0 }
+
 func newSession(p *Proxy, nc net.Conn) *session {
 	s := &session{proxy: p, client: newPeer(nc), began: time.Now(), slowLogin: make(chan struct{}), lameDuck: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -70,7 +73,7 @@ func newSession(p *Proxy, nc net.Conn) *session {
 	var endLogin context.CancelFunc
 	s.loggingIn, endLogin = context.WithCancel(s.ctx)
 	s.markLoggedIn = sync.OnceFunc(func() {
-		s.hasReconnected = p.status.login(s, *s.identity.Load())
+		s.isRetry = p.status.login(s, *s.identity.Load())
 		endLogin()
 	})
 	return s

@@ -33,26 +33,13 @@ type status struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	clients      map[*session]*clientState // nil for a session before its login; without those that have ended
-	absent       absentees
-	missing      missingClients
-	hangs        map[*session]time.Time // since when; a client can hang after its session has ended
+	roster
 	hintedAt     time.Time
 	missed       int // events that were dropped since the last one
 	attempts     eventfilter.Filter
 	servers      connection.Status  // of the latest attempts to connect: State, Since, Server and LastHeard
 	lastErr      error              // of the latest attempt
 	failedLogins *connection.Status // nil if the last login has worked, or none has failed for forgetAfter
-}
-
-// clientState is the state of a client that has logged in.
-type clientState struct {
-	id       identity
-	server   *server
-	decision liveness.Decision // the latest of the server's watcher
-	since    time.Time         // of the login or the last resume
-	stale    *gap              // of this connection; nil if it is not stale
-	earlier  *gap              // of an earlier connection; nil when the subscriptions are confirmed again
 }
 
 // tally is a connection.Tally for several goroutines.
@@ -64,10 +51,7 @@ func (t *tally) add(n connection.Tally) {
 }
 
 func newStatus() *status {
-	return &status{
-		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(absentees), missing: make(missingClients),
-		hangs: make(map[*session]time.Time), servers: connection.Status{Since: time.Now()},
-	}
+	return &status{events: make(chan *Event, maxQueuedEvents), roster: newRoster(), servers: connection.Status{Since: time.Now()}}
 }
 
 // emit queues an event without waiting. The caller holds mu.
@@ -133,20 +117,50 @@ func (st *status) begin(s *session) {
 	st.clients[s] = nil
 }
 
+// beginLogin is called for a CONNECT.
+func (st *status) beginLogin(s *session, id identity) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if c, isOpen := st.clients[s]; isOpen && c == nil {
+		st.addRetry(s, id)
+	}
+}
+
 // login is called when the server has accepted a client. If a client with this identity is absent, it is that one.
-func (st *status) login(s *session, id identity) (hasReconnected bool) {
+func (st *status) login(s *session, id identity) (isRetry bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if _, isOpen := st.clients[s]; !isOpen {
 		return false
 	}
+	st.addRetry(s, id)
 	c := &clientState{id: id, server: s.server, since: time.Now(), earlier: st.absent.take(id)}
 	st.clients[s], st.failedLogins = c, nil
-	if c.earlier == nil {
-		st.missing.remove(id)
-		st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
+	if !st.retries[s] {
+		st.addNew(c)
 	}
-	return c.earlier != nil
+	return st.retries[s]
+}
+
+// confirmRetry is called when the client of a retry has answered. It returns false if that is a new client after all.
+func (st *status) confirmRetry(s *session) (hasGap bool) {
+	st.update(s, func(c *clientState) {
+		delete(st.retries, s)
+		if c.earlier == nil {
+			c.earlier = st.takeGap(c.id)
+		}
+		hasGap = c.earlier != nil
+		if !hasGap {
+			st.addNew(c)
+		}
+	})
+	return hasGap
+}
+
+// addNew reports a client that has no deaf window. The caller holds mu.
+func (st *status) addNew(c *clientState) {
+	st.missing.remove(c.id)
+	st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
 }
 
 // emitFor emits an event of a client. The caller holds mu.
@@ -167,44 +181,38 @@ func (st *status) update(s *session, change func(c *clientState)) {
 // decide records a decision of the server's watcher.
 func (st *status) decide(s *session, d liveness.Decision) {
 	st.update(s, func(c *clientState) {
-		c.decision = d
-		delete(st.hangs, s)
+		c.decision, c.hangsSince = d, time.Time{}
 		for _, e := range d.Events {
 			st.emitFor(c, e)
 		}
 	})
 }
 
-// awaits reports whether a client with this identity has lost its server, and has not reconnected. The caller holds mu.
-func (st *status) awaits(id identity) bool {
-	return len(st.absent[id].gaps) > 0 || len(st.missing[id]) > 0
-}
-
 // hang is called when the client hangs, and its server is not watched.
 func (st *status) hang(s *session, since time.Time) {
 	st.update(s, func(c *clientState) {
-		st.hangs[s] = since
+		c.hangsSince = since
 		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server is not watched, and may close the connection"))
 	})
 }
 
-// hangAfterLoss is hang for a session that has ended. It returns false if the client has reconnected: it has then only
-// left its old socket open.
+// hangAfterLoss is hang for a session that has ended. It returns false if the client has only left an old socket open.
 func (st *status) hangAfterLoss(s *session, since time.Time) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if !st.awaits(*s.identity.Load()) {
+	c := st.lost[s]
+	if c == nil || !st.awaits(c.id) {
 		return false
 	}
-	st.hangs[s] = since
+	c.hangsSince = since
 	return true
 }
 
-// endHang is called when the client's socket is closed.
-func (st *status) endHang(s *session) {
+// release is called when the client's socket is closed.
+func (st *status) release(s *session) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	delete(st.hangs, s)
+	delete(st.lost, s)
 }
 
 // lose is called when a connection is stale.
@@ -214,7 +222,7 @@ func (st *status) lose(s *session, loss *connection.Loss) {
 
 // beginGap emits an EventLost, unless the connection is stale already. The caller holds mu.
 func (st *status) beginGap(s *session, c *clientState, loss *connection.Loss) {
-	if c.stale != nil {
+	if c.stale != nil || st.isAbandoned(s) {
 		return
 	}
 	loss.Server = c.server.url
@@ -258,17 +266,17 @@ func (st *status) end(s *session, loss *connection.Loss) *failedLogin {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	c, isOpen := st.clients[s]
-	delete(st.clients, s)
 	if !isOpen {
 		return nil
 	}
+	defer st.remove(s)
 	if c == nil {
 		return st.failLogin(s, loss)
 	}
 	if loss != nil {
 		st.beginGap(s, c, loss)
 	}
-	if g := cmp.Or(c.earlier, c.stale); g != nil { // an earlier deaf window continues
+	if g := cmp.Or(c.earlier, c.stale); g != nil && !st.isAbandoned(s) { // an earlier deaf window continues
 		g.include(c.server, s.interest())
 		if c.stale != nil && c.stale.loss.Cause.Stale() { // this server, too, keeps its share of a queue group
 			g.outage.Cause = c.stale.loss.Cause
@@ -328,12 +336,7 @@ func (st *status) forgetAbsent(now time.Time) {
 	if st.failedLogins != nil && now.Sub(st.failedLogins.Loss.At) > forgetAfter {
 		st.failedLogins = nil
 	}
-	for s := range st.hangs {
-		if st.clients[s] == nil {
-			st.missing.renew(*s.identity.Load(), now)
-		}
-	}
-	st.missing.forget(now)
+	st.forgetMissing(now)
 	st.absent.forget(now, st.servers, func(id identity, g *gap) {
 		st.missing.add(id, now)
 		advice := "let it reconnect without limit"
@@ -351,8 +354,8 @@ func (st *status) forgetAbsent(now time.Time) {
 func (st *status) hasWorkingServer() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for s, c := range st.clients {
-		if c != nil && c.stale == nil && st.hangs[s].IsZero() {
+	for _, c := range st.clients {
+		if c != nil && c.stale == nil && c.hangsSince.IsZero() {
 			st.servers.LastHeard = time.Now()
 			return st.servers.State == connection.StateConnected
 		}

@@ -35,7 +35,7 @@ func (s *session) watch() {
 	if s.ctx.Err() != nil {
 		return
 	}
-	if s.hasReconnected {
+	if s.isRetry {
 		s.tasks.Go(s.confirmSubscriptions)
 	}
 	s.tasks.Go(d.followLameDuck)
@@ -135,6 +135,10 @@ func (s *session) leaveServer(loss *connection.Loss) {
 // it. One PING is not enough: nats.js answers it before it subscribes, if it reads it together with the end of the login.
 func (s *session) confirmSubscriptions() {
 	s.awaitClient()
+	hasGap := s.proxy.status.confirmRetry(s)
+	if !hasGap {
+		return
+	}
 	for range maxSubscribeWaits {
 		before := s.countSUBs()
 		_ = wait.For(s.ctx, subscribeTime)

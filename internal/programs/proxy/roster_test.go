@@ -1,0 +1,119 @@
+package proxy
+
+import (
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/rawconn"
+)
+
+func TestClientHangsAfterItsServerHasClosedIt(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		end     func(*testing.T, *running, *fakeServer, *rawconn.Conn)
+		missing int
+	}{
+		"is killed":   {func(_ *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { c.Close() }, 1},
+		"wakes up":    {func(t *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { testenv.Must(t, c.Send("PONG\r\n")) }, 1},
+		"is replaced": {func(t *testing.T, p *running, s *fakeServer, _ *rawconn.Conn) { answerPings(s.login(t, p)) }, 0},
+		"proxy stops": {func(t *testing.T, p *running, _ *fakeServer, _ *rawconn.Conn) { testenv.Must(t, p.stop()) }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startFake(t, plainInfo, nil)
+			p := start(t, Config{Servers: s.url})
+			client, server := s.login(t, p)
+			p.awaitClients(t, 1)
+			server.Close()
+			p.awaitLog(t, "has not read the rest")
+			testenv.Eventually(t, "a hang", func() bool { return !p.Report().HangsSince.IsZero() })
+			p.status.forgetAbsent(time.Now().Add(2 * forgetAfter))
+			p.status.forgetAbsent(time.Now().Add(2 * missingTime))
+			p.awaitReady(t, http.StatusServiceUnavailable, "program hangs")
+			if n := p.status.census(); n.missing != 0 || n.byName["raw"] != 1 {
+				t.Errorf("the client counts as gone: %+v", n)
+			}
+
+			c.end(t, p, s, client)
+			testenv.Eventually(t, "the end of the hang", func() bool { return p.Report().HangsSince.IsZero() })
+			if n := p.status.census(); n.missing != c.missing {
+				t.Errorf("%d clients are missing", n.missing)
+			}
+		})
+	}
+}
+
+// nats.go leaves the socket of a failed login open, and dials again.
+func TestAbandonedLoginIsNoClient(t *testing.T) {
+	t.Parallel()
+	for _, order := range []string{"answered first", "answered last"} {
+		t.Run(order, func(t *testing.T) {
+			t.Parallel()
+			s := startFake(t, plainInfo, nil)
+			p := start(t, Config{Servers: s.url})
+			client, server := s.login(t, p)
+			p.awaitClients(t, 1)
+			server.Close()
+			readRest(t, client)
+
+			abandoned := rawconn.Dial(t, p.url)
+			testenv.Must(t, abandoned.Send(hello+"PING\r\n"))
+			slow := s.accept(t)
+			awaitLine(t, slow, "PING")
+			answer := sync.OnceFunc(func() { testenv.Must(t, slow.Send("PONG\r\n")) })
+			if order == "answered first" {
+				answer()
+				p.awaitClients(t, 1)
+			}
+			answerPings(s.login(t, p))
+			p.awaitReconnect(t)
+			answer()
+			p.awaitClients(t, 2)
+			p.awaitLog(t, "does not answer PINGs")
+			p.awaitReady(t, http.StatusOK, "")
+
+			slow.Close()
+			readRest(t, abandoned)
+			if r := p.Report(); r.Stats.Losses != 1 || r.Status.Loss != nil {
+				t.Errorf("%d losses; still reported: %v", r.Stats.Losses, r.Status.Loss)
+			}
+		})
+	}
+}
+
+func TestClientThatStallsInItsLoginGetsNoPing(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	stalled := rawconn.Dial(t, p.url)
+	testenv.Must(t, stalled.Send(hello))
+	server := s.accept(t)
+
+	handwritten := rawconn.Dial(t, p.url) // begins later, and needs no PING to log in
+	testenv.Must(t, handwritten.Send(hello+"SUB a 1\r\n"))
+	answerPings(s.accept(t))
+	awaitLine(t, handwritten, "PING")
+
+	testenv.Must(t, stalled.Send("PING\r\n"))
+	answerPings(server)
+	if got := awaitLine(t, stalled, "PONG"); strings.Contains(got, "PING") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestSocketOfAFailedLoginDoesNotHang(t *testing.T) {
+	st, s, id := newStatus(), new(session), identity{Name: "orders"}
+	s.identity.Store(&id)
+	st.absent.add(id, new(gap), second(1))
+	st.begin(s)
+	st.beginLogin(s, id)
+	st.remove(s)
+	if isHanging := st.hangAfterLoss(s, second(2)); isHanging {
+		t.Error("the socket counts as the absent client")
+	}
+}
