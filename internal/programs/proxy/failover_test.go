@@ -175,6 +175,23 @@ func TestDeafWindowContinuesUntilAConnectionWorks(t *testing.T) {
 	}
 }
 
+// awaitQuickPongs waits until each server has answered quickly once. On a busy machine, the first PONGs can look as if they
+// came through a TCP proxy, behind which no client waits for a paused server.
+func (p *running) awaitQuickPongs(t *testing.T) {
+	t.Helper()
+	testenv.Eventually(t, "a quick PONG", func() bool {
+		p.status.mu.Lock()
+		defer p.status.mu.Unlock()
+		for s := range p.status.clients {
+			if s.server.evidence().path.NeedsPong() {
+				s.server.ping()
+				return false
+			}
+		}
+		return true
+	})
+}
+
 func TestPauseCostsNoMessage(t *testing.T) {
 	t.Parallel()
 	a, b := natstest.Start(t), natstest.Start(t)
@@ -184,6 +201,7 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	nc := connect(t, p.url)
 	sub := subscribe(t, nc, "feed")
 	end := feed(t, a.URL())
+	p.awaitQuickPongs(t)
 	a.Client("orders").Freeze(t)
 	a.AcceptAndSayNothing(t)
 	p.events.Next(t, connection.EventLost)

@@ -54,7 +54,7 @@ func (r *roster) retryWithGap(id identity) *clientState {
 	return nil
 }
 
-// takeGap takes a gap from the absentees, or from a retry. It returns nil if there is none.
+// takeGap takes a gap from the absentees, or from a retry. It returns nil for a new client.
 func (r *roster) takeGap(id identity) (g *gap) {
 	if r.absent.has(id) {
 		return r.absent.take(id)
