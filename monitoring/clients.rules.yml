@@ -98,7 +98,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The program {{ $labels.program }} is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
+          summary: "{{ with $labels.program }}The program {{ . }}{{ else }}A program{{ end }} is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
           description: "It has ended, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
 
       # Only the name of the job shows a proxy that has never started.

@@ -13,6 +13,9 @@ import (
 // has given up, and the proxy's health does not depend on it.
 const forgetAfter = 20 * time.Second
 
+// checkInterval is how often the proxy forgets such clients, and tries a server while no client has one.
+const checkInterval = 5 * time.Second
+
 // absentees has the clients that have lost their server and must reconnect.
 type absentees map[identity]absence
 
@@ -82,7 +85,7 @@ func (all absentees) forget(now time.Time, servers connection.Status, gone func(
 	}
 }
 
-// missingTime is how long a client that has not reconnected counts as missing. Its program may have a new name by then.
+// missingTime is how long a client that has not reconnected counts as missing.
 const missingTime = 15 * time.Minute
 
 // missingClients has the times at which absentees were forgotten, the oldest first.
@@ -90,11 +93,17 @@ type missingClients map[identity][]time.Time
 
 func (all missingClients) add(id identity, now time.Time) { all[id] = append(all[id], now) }
 
-// renew keeps a client from being forgotten, if it is missing.
-func (all missingClients) renew(id identity, now time.Time) {
-	if len(all[id]) > 0 {
-		all.remove(id)
-		all.add(id, now)
+// replaceAfter is how long a new client must stay to replace a missing one with another name. A short job does not. It is
+// shorter than the wait of the alert ProgramMissing.
+const replaceAfter = time.Minute
+
+// replace removes one client that was already gone when a new one logged in.
+func (all missingClients) replace(loginAt time.Time) {
+	for id, times := range all {
+		if goneAt := times[0].Add(-forgetAfter - checkInterval); goneAt.Before(loginAt) {
+			all.remove(id)
+			return
+		}
 	}
 }
 

@@ -460,6 +460,7 @@ func TestManyClientsLoseTheirServer(t *testing.T) {
 		_, err := nc.SubscribeSync("a")
 		testenv.Must(t, err)
 	}
+	testenv.Eventually(t, "all subscriptions", func() bool { return a.GlobalAccount().Interest("a") == n })
 	p.awaitClients(t, n)
 	b := natsserver.Start(t, natsd.Options{Port: port})
 	a.Shutdown()

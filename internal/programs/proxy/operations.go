@@ -36,9 +36,7 @@ func (s *session) relayClient(r *relay) error {
 		}
 		switch op.Kind {
 		case wire.Connect:
-			id := identityOf(op.Arg, s.identity.Load().host)
-			s.identity.Store(&id)
-			s.proxy.status.beginLogin(s, id)
+			s.identity.Store(new(identityOf(op.Arg, s.identity.Load().host)))
 		case wire.Ping:
 			s.hasPinged.Store(true)
 		case wire.Sub:
@@ -68,8 +66,16 @@ func (s *session) relayServer() (loss *connection.Loss, discarded int64) {
 	r := newRelay(s.server.peer, wire.FromBroker, &s.proxy.buffers)
 	defer r.close()
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)
+	noteDrop := sync.OnceFunc(func() {
+		s.proxy.status.note(s.identity.Load().String(), "the client has hung until its connection ended; the messages that waited for it are lost")
+	})
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.received.add(messages)
+		// Behind such a backlog, the relay cannot see whether the server has closed a slow consumer.
+		if err != nil && messages.Messages > 0 && time.Since(s.client.Activity.LastHeard()) >= hangTime {
+			s.proxy.status.dropped.add(messages)
+			noteDrop()
+		}
 		if err == errAfterFIN && s.proxy.shutdown.hasBegun() {
 			discarded += messages.Messages
 		}

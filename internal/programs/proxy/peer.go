@@ -168,12 +168,13 @@ type evidence struct {
 	unconfirmed connection.Tally
 	path        liveness.Path
 	hasPong     bool
+	hasMessages bool // the proxy has sent it any
 }
 
 func (p *peer) evidence() evidence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path, p.pings.answered > 0}
+	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path, p.pings.answered > 0, p.sent.Messages > 0}
 }
 
 // wasReset reports whether the peer has closed its socket with unread data. The kernel reports that only once: to the read

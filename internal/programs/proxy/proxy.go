@@ -34,16 +34,13 @@ type Config struct {
 	OnEvent func(Event)
 }
 
-const (
-	// checkInterval is how often the proxy tries a server while no client has one.
-	checkInterval = 5 * time.Second
-	// acceptPause is the wait after a failed accept, for example without free file descriptors.
-	acceptPause = time.Second
-)
+// acceptPause is the wait after a failed accept, for example without free file descriptors.
+const acceptPause = time.Second
 
 // Proxy accepts clients, and connects each to a server.
 type Proxy struct {
 	cfg    Config
+	began  time.Time
 	dialer *dialer
 	status *status
 	// listener is for the address in the clients' URLs. second has another port on loopback: see needsSecondAddress.
@@ -60,7 +57,7 @@ func Listen(cfg Config) (*Proxy, error) {
 		cfg.Heartbeat = heartbeat.Default()
 	}
 	cfg.PausedWait = cmp.Or(cfg.PausedWait, lines.DefaultPausedWait)
-	p := &Proxy{cfg: cfg, status: newStatus(), buffers: budget{limit: maxBuffers, reserve: lineReserve}, spools: budget{limit: maxSpools}}
+	p := &Proxy{cfg: cfg, began: time.Now(), status: newStatus(), buffers: budget{limit: maxBuffers, reserve: lineReserve}, spools: budget{limit: maxSpools}}
 	var err error
 	if p.dialer, err = newDialer(cfg, p.status); err != nil {
 		return nil, err

@@ -38,8 +38,7 @@ type relay struct {
 	lastKind             wire.Kind // of the last whole operation
 }
 
-// newRelay returns a relay without its fields to and onSend. Its first read needs no memory from the budget.
-// After that, call close in the end.
+// newRelay returns a relay without its fields to and onSend. A caller of next must call close in the end.
 func newRelay(from *peer, side wire.Side, memory *budget) *relay {
 	return &relay{from: from, memory: memory, parser: wire.Parser{Side: side, MaxControlLine: maxLine, MaxPayload: math.MaxInt32}, buf: make([]byte, 0, minBatch)}
 }

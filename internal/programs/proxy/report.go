@@ -17,11 +17,13 @@ func (p *Proxy) Report() connection.Report {
 	r := connection.Report{Client: "proxy", Name: p.cfg.Name, Stats: st.hub.Stats()}
 	r.Stats.InMessages, r.Stats.InBytes = st.received.messages.Load(), st.received.bytes.Load()
 	r.Stats.OutMessages, r.Stats.OutBytes = st.sent.messages.Load(), st.sent.bytes.Load()
+	r.Stats.Dropped = connection.Tally{Messages: st.dropped.messages.Load(), Bytes: st.dropped.bytes.Load()}
 	r.Stats.ServerErrors = st.serverErrors.Load()
 	r.Refusals, r.HangsSince = st.refusals.Load(), st.census().hangsSince
 	status, attemptErr := st.worst()
 	r.Status = status
 	r = st.hub.Complete(r, time.Now())
+	r.Began = p.began
 	if status.State != connection.StateConnected {
 		r.AttemptErr = attemptErr
 	}
@@ -37,16 +39,16 @@ func (p *Proxy) HealthHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		checks.ServeHTTP(w, r)
 		if r.Method == http.MethodGet && path.Base(r.URL.Path) == "metrics" {
-			n := p.status.census()
+			n := p.status.census(p.cfg.Expected...)
 			n.writeMetrics(w, p.cfg.Expected)
 		}
 	})
 }
 
-func (st *status) census() census {
+func (st *status) census(expected ...string) census {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.count()
+	return st.count(expected)
 }
 
 // worst returns the status for Report, and the error of the last attempt to connect.
@@ -69,7 +71,7 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 	for s, c := range st.clients {
 		switch {
 		case c == nil, st.isAbandoned(s):
-		case c.hangsSince.IsZero() || c.stale != nil:
+		case !c.hangs() || c.stale != nil:
 			add(c.status())
 		default: // the proxy checks the servers in its place
 			add(st.servers)

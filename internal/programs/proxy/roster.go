@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"slices"
 	"time"
 
 	"vigil/internal/client/liveness"
@@ -8,12 +9,15 @@ import (
 
 // roster has the clients that are connected, and those that should be. status guards it.
 //
-// A retry is a session that has begun while a client with its identity had to reconnect. Its login proves nothing: nats.go
-// abandons a slow login, leaves the socket open, and dials again. So a retry keeps the client's gap only until another one
-// needs it. It becomes an ordinary session when its client answers a PING.
+// A login proves nothing: nats.go abandons a slow one, leaves the socket open, and dials again. So a session counts as
+// abandoned if its client has never used it, and has another one.
+//
+// A retry is a session that has logged in while a client with its identity had to reconnect. It keeps that client's gap
+// only until another retry needs it. It becomes an ordinary session when its client answers a PING.
 type roster struct {
 	clients map[*session]*clientState // nil for a session before its login; without those that have ended
 	retries map[*session]bool
+	newest  map[identity]*session     // of those that have logged in
 	lost    map[*session]*clientState // ended by a loss; the client has not closed its socket yet, and may hang
 	absent  absentees
 	missing missingClients
@@ -28,20 +32,36 @@ type clientState struct {
 	since      time.Time         // of the login or the last resume
 	stale      *gap              // of this connection; nil if it is not stale
 	earlier    *gap              // of an earlier connection; nil when the subscriptions are confirmed again
+
+	hasSuccessor bool      // a session with the same identity has begun later, and has logged in
+	newSince     time.Time // the login of a client that has not reconnected; zero after replaceAfter
 }
+
+func (c *clientState) hangs() bool { return !c.hangsSince.IsZero() }
 
 func newRoster() roster {
 	return roster{
 		clients: make(map[*session]*clientState), retries: make(map[*session]bool), lost: make(map[*session]*clientState),
-		absent: make(absentees), missing: make(missingClients),
+		newest: make(map[identity]*session), absent: make(absentees), missing: make(missingClients),
 	}
 }
 
-// addRetry records a session, if it is a retry.
-func (r *roster) addRetry(s *session, id identity) {
-	if r.absent.has(id) || r.retryWithGap(id) != nil {
+// add adds a session that has logged in. It gets the gap of an absent client with its identity.
+func (r *roster) add(s *session, c *clientState) {
+	c.earlier = r.absent.take(c.id)
+	if c.earlier != nil || r.retryWithGap(c.id) != nil {
 		r.retries[s] = true
 	}
+	r.clients[s] = c
+	other := r.newest[c.id]
+	if other != nil && other.began.After(s.began) {
+		c.hasSuccessor = true
+		return
+	}
+	if other != nil {
+		r.clients[other].hasSuccessor = true
+	}
+	r.newest[c.id] = s
 }
 
 // retryWithGap returns nil if no retry has a gap of this identity.
@@ -65,15 +85,22 @@ func (r *roster) takeGap(id identity) (g *gap) {
 	return g
 }
 
-// isAbandoned reports whether a session that has logged in is a retry that no client needs, and none has used.
+// isAbandoned reports whether the client has left a session after its login. A new client gets hangTime to use it.
 func (r *roster) isAbandoned(s *session) bool {
-	return r.retries[s] && r.clients[s].earlier == nil && !s.isUsed()
+	c := r.clients[s]
+	hasOther := r.retries[s] || c.hasSuccessor && c.hangs()
+	return hasOther && c.earlier == nil && !s.isUsed()
 }
 
 // remove removes a session that has ended.
 func (r *roster) remove(s *session) {
-	if c := r.clients[s]; c != nil && c.stale != nil && !r.retries[s] {
-		r.lost[s] = c
+	if c := r.clients[s]; c != nil {
+		if c.stale != nil && !r.isAbandoned(s) {
+			r.lost[s] = c
+		}
+		if r.newest[c.id] == s {
+			delete(r.newest, c.id)
+		}
 	}
 	delete(r.clients, s)
 	delete(r.retries, s)
@@ -82,36 +109,37 @@ func (r *roster) remove(s *session) {
 // awaits reports whether a client with this identity has lost its server, and has not reconnected.
 func (r *roster) awaits(id identity) bool { return r.absent.has(id) || len(r.missing[id]) > 0 }
 
-// forgetMissing forgets the clients that have been missing for missingTime, except those that hang.
+// forgetMissing forgets the clients that have been missing for missingTime, or whose program has a new name.
 func (r *roster) forgetMissing(now time.Time) {
-	for _, c := range r.lost {
-		if !c.hangsSince.IsZero() {
-			r.missing.renew(c.id, now)
+	for _, c := range r.clients {
+		if c != nil && !c.newSince.IsZero() && now.Sub(c.newSince) >= replaceAfter {
+			r.missing.replace(c.newSince)
+			c.newSince = time.Time{}
 		}
 	}
 	r.missing.forget(now)
 }
 
-func (r *roster) count() census {
+// count returns the census. If expected has names, only these programs can be missing.
+func (r *roster) count(expected []string) census {
 	n := census{byName: make(map[string]int)}
 	for s, c := range r.clients {
-		if c == nil {
-			continue
-		}
-		n.loggedIn++
-		if !r.isAbandoned(s) {
+		if c != nil && !r.isAbandoned(s) {
+			n.loggedIn++
 			n.add(c.id, c.hangsSince)
 		}
 	}
 	hanging := make(map[identity]int)
-	for _, c := range r.lost {
-		if !c.hangsSince.IsZero() && r.awaits(c.id) {
+	for s, c := range r.lost {
+		if c.hangs() && (s.isUsed() || r.awaits(c.id)) {
 			hanging[c.id]++
 			n.add(c.id, c.hangsSince)
 		}
 	}
 	for id, times := range r.missing {
-		n.missing += max(0, len(times)-hanging[id])
+		if len(expected) == 0 || slices.Contains(expected, id.Name) {
+			n.missing += max(0, len(times)-hanging[id])
+		}
 	}
 	return n
 }

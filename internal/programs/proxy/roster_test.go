@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/connection"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
@@ -18,10 +19,10 @@ func TestClientHangsAfterItsServerHasClosedIt(t *testing.T) {
 		end     func(*testing.T, *running, *fakeServer, *rawconn.Conn)
 		missing int
 	}{
-		"is killed":   {func(_ *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { c.Close() }, 1},
-		"wakes up":    {func(t *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { testenv.Must(t, c.Send("PONG\r\n")) }, 1},
-		"is replaced": {func(t *testing.T, p *running, s *fakeServer, _ *rawconn.Conn) { answerPings(s.login(t, p)) }, 0},
-		"proxy stops": {func(t *testing.T, p *running, _ *fakeServer, _ *rawconn.Conn) { testenv.Must(t, p.stop()) }, 1},
+		"is killed":        {func(_ *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { c.Close() }, 1},
+		"wakes up":         {func(t *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { testenv.Must(t, c.Send("PONG\r\n")) }, 1},
+		"had abandoned it": {func(t *testing.T, p *running, s *fakeServer, _ *rawconn.Conn) { answerPings(s.login(t, p)) }, 0},
+		"proxy stops":      {func(t *testing.T, p *running, _ *fakeServer, _ *rawconn.Conn) { testenv.Must(t, p.stop()) }, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -30,10 +31,8 @@ func TestClientHangsAfterItsServerHasClosedIt(t *testing.T) {
 			client, server := s.login(t, p)
 			p.awaitClients(t, 1)
 			server.Close()
-			p.awaitLog(t, "has not read the rest")
 			testenv.Eventually(t, "a hang", func() bool { return !p.Report().HangsSince.IsZero() })
 			p.status.forgetAbsent(time.Now().Add(2 * forgetAfter))
-			p.status.forgetAbsent(time.Now().Add(2 * missingTime))
 			p.awaitReady(t, http.StatusServiceUnavailable, "program hangs")
 			if n := p.status.census(); n.missing != 0 || n.byName["raw"] != 1 {
 				t.Errorf("the client counts as gone: %+v", n)
@@ -73,8 +72,8 @@ func TestAbandonedLoginIsNoClient(t *testing.T) {
 			answerPings(s.login(t, p))
 			p.awaitReconnect(t)
 			answer()
-			p.awaitClients(t, 2)
-			p.awaitLog(t, "does not answer PINGs")
+			p.awaitLog(t, "raw: the client ") // the note about its silence
+			p.awaitClients(t, 1)
 			p.awaitReady(t, http.StatusOK, "")
 
 			slow.Close()
@@ -83,6 +82,76 @@ func TestAbandonedLoginIsNoClient(t *testing.T) {
 				t.Errorf("%d losses; still reported: %v", r.Stats.Losses, r.Status.Loss)
 			}
 		})
+	}
+}
+
+func TestAbandonedFirstLoginIsNoClient(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	abandoned, server := s.login(t, p)
+	p.awaitLog(t, "does not answer PINGs")
+	answerPings(s.login(t, p))
+	p.awaitReady(t, http.StatusOK, "")
+	server.Close()
+	readRest(t, abandoned)
+	if n := p.Report().Stats.Losses; n > 0 {
+		t.Errorf("%d losses", n)
+	}
+}
+
+func TestEqualClientDoesNotHideAHang(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	_, server := s.loginWith(t, p, "SUB a 1\r\n")
+	p.awaitLog(t, "does not answer PINGs")
+	closedAt := time.Now()
+	server.Close()
+	p.events.Next(t, connection.EventLost)
+	if at := p.Report().Status.LastHeard; at.Before(closedAt) {
+		t.Errorf("%v of the hang count as deaf", closedAt.Sub(at))
+	}
+	answerPings(s.login(t, p))
+	p.awaitReconnect(t)
+	if p.Report().HangsSince.IsZero() {
+		t.Error("the hang is forgotten")
+	}
+}
+
+func TestBacklogOfAKilledClientCountsAsDropped(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	client, server := s.loginWith(t, p, "SUB a 1\r\n")
+	p.awaitLog(t, "does not answer PINGs")
+	client.Close()
+	testenv.Eventually(t, "dropped messages", func() bool {
+		testenv.Must(t, server.Send(msg(10)))
+		return p.metric(t, "dropped_messages_total", "") > 0
+	})
+	p.awaitLog(t, "that waited for it are lost")
+}
+
+func TestWhichClientsAreMissing(t *testing.T) {
+	for name, c := range map[string]struct {
+		loginAt, now int64 // of a client with another name
+		expected     []string
+		want         int
+	}{
+		"new name":       {90, 150, nil, 0},
+		"short job":      {90, 149, nil, 1},
+		"earlier client": {70, 150, nil, 1},
+		"expected":       {70, 150, []string{"orders"}, 1},
+		"not expected":   {70, 150, []string{"billing"}, 0},
+	} {
+		r := newRoster()
+		r.missing.add(identity{Name: "orders"}, second(100))
+		r.add(new(session), &clientState{newSince: second(c.loginAt)})
+		r.forgetMissing(second(c.now))
+		if n := r.count(c.expected).missing; n != c.want {
+			t.Errorf("%s: %d missing", name, n)
+		}
 	}
 }
 
@@ -111,7 +180,6 @@ func TestSocketOfAFailedLoginDoesNotHang(t *testing.T) {
 	s.identity.Store(&id)
 	st.absent.add(id, new(gap), second(1))
 	st.begin(s)
-	st.beginLogin(s, id)
 	st.remove(s)
 	if isHanging := st.hangAfterLoss(s, second(2)); isHanging {
 		t.Error("the socket counts as the absent client")

@@ -134,7 +134,7 @@ func (l *serverList) markFailed(address string) {
 	l.failures[address] = l.failures[address].add(time.Now())
 }
 
-// markRefusal is markFailed for a server that has sent its INFO. loss may be nil.
+// markRefusal is markFailed for a server that has sent its INFO, but takes no client. loss may be nil.
 func (l *serverList) markRefusal(address string, loss *connection.Loss) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -63,8 +63,10 @@ func (s *session) countSUBs() (n int64) {
 	return n
 }
 
-// isUsed reports whether the client has subscribed, or has published a message that is not confirmed.
-func (s *session) isUsed() bool { return s.countSUBs() > 0 || s.server.unconfirmed() > 0 }
+// isUsed reports whether the client has subscribed, published, or answered a PING.
+func (s *session) isUsed() bool {
+	return s.countSUBs() > 0 || s.server.evidence().hasMessages || s.client.evidence().hasPong
+}
 
 func newSession(p *Proxy, nc net.Conn) *session {
 	s := &session{proxy: p, client: newPeer(nc), began: time.Now(), slowLogin: make(chan struct{}), lameDuck: make(chan struct{}, 1)}
@@ -160,7 +162,7 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 		loss = lossOf(errNoMemory, "")
 	}
 	e.login = s.end(loss)
-	if e.isCutOff() {
+	if e.isCutOff() && s.client.evidence().hasMessages {
 		s.proxy.status.cutOff(*s.identity.Load(), s.began)
 	}
 	isRefused := s.refuse(e.clientErr) // first, because the end of the server's connection closes the client's

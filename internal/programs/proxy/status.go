@@ -29,6 +29,7 @@ type status struct {
 	hub                    liveness.Hub // only counts the events
 	sent, received         tally
 	serverErrors, refusals atomic.Int64
+	dropped                tally // messages for clients that hung until their connection ended
 
 	mu sync.Mutex
 
@@ -117,15 +118,6 @@ func (st *status) begin(s *session) {
 	st.clients[s] = nil
 }
 
-// beginLogin is called for a CONNECT.
-func (st *status) beginLogin(s *session, id identity) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if c, isOpen := st.clients[s]; isOpen && c == nil {
-		st.addRetry(s, id)
-	}
-}
-
 // login is called when the server has accepted a client. If a client with this identity is absent, it is that one.
 func (st *status) login(s *session, id identity) (isRetry bool) {
 	st.mu.Lock()
@@ -133,9 +125,9 @@ func (st *status) login(s *session, id identity) (isRetry bool) {
 	if _, isOpen := st.clients[s]; !isOpen {
 		return false
 	}
-	st.addRetry(s, id)
-	c := &clientState{id: id, server: s.server, since: time.Now(), earlier: st.absent.take(id)}
-	st.clients[s], st.failedLogins = c, nil
+	c := &clientState{id: id, server: s.server, since: time.Now()}
+	st.add(s, c)
+	st.failedLogins = nil
 	if !st.retries[s] {
 		st.addNew(c)
 	}
@@ -159,6 +151,9 @@ func (st *status) confirmRetry(s *session) (hasGap bool) {
 
 // addNew reports a client that has no deaf window. The caller holds mu.
 func (st *status) addNew(c *clientState) {
+	if len(st.missing[c.id]) == 0 {
+		c.newSince = c.since
+	}
 	st.missing.remove(c.id)
 	st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
 }
@@ -192,7 +187,11 @@ func (st *status) decide(s *session, d liveness.Decision) {
 func (st *status) hang(s *session, since time.Time) {
 	st.update(s, func(c *clientState) {
 		c.hangsSince = since
-		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server is not watched, and may close the connection"))
+		text := "the client does not answer PINGs; its server is not watched, and may close the connection"
+		if st.isAbandoned(s) {
+			text = "the client has not used one of its connections; it may have given up that login"
+		}
+		st.emit(noteOf(c.id.String(), text))
 	})
 }
 
@@ -201,7 +200,7 @@ func (st *status) hangAfterLoss(s *session, since time.Time) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	c := st.lost[s]
-	if c == nil || !st.awaits(c.id) {
+	if c == nil || !c.hangs() && !st.awaits(c.id) {
 		return false
 	}
 	c.hangsSince = since
@@ -228,6 +227,9 @@ func (st *status) beginGap(s *session, c *clientState, loss *connection.Loss) {
 	loss.Server = c.server.url
 	known := c.server.evidence()
 	c.stale = &gap{loss: loss, server: c.server, lastHeard: c.server.Activity.LastHeard(), outage: liveness.Outage{Cause: loss.Cause, From: known.deafFrom}}
+	if c.hangs() { // the server was silent because it got no PINGs
+		c.stale.lastHeard = loss.At
+	}
 	c.stale.include(c.server, s.interest())
 	st.emitFor(c, connection.Event{Kind: connection.EventLost, At: loss.At, Loss: loss, Unconfirmed: known.unconfirmed})
 }
@@ -273,10 +275,13 @@ func (st *status) end(s *session, loss *connection.Loss) *failedLogin {
 	if c == nil {
 		return st.failLogin(s, loss)
 	}
+	if st.isAbandoned(s) {
+		return nil
+	}
 	if loss != nil {
 		st.beginGap(s, c, loss)
 	}
-	if g := cmp.Or(c.earlier, c.stale); g != nil && !st.isAbandoned(s) { // an earlier deaf window continues
+	if g := cmp.Or(c.earlier, c.stale); g != nil { // an earlier deaf window continues
 		g.include(c.server, s.interest())
 		if c.stale != nil && c.stale.loss.Cause.Stale() { // this server, too, keeps its share of a queue group
 			g.outage.Cause = c.stale.loss.Cause
@@ -355,7 +360,7 @@ func (st *status) hasWorkingServer() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for _, c := range st.clients {
-		if c != nil && c.stale == nil && c.hangsSince.IsZero() {
+		if c != nil && c.stale == nil && !c.hangs() {
 			st.servers.LastHeard = time.Now()
 			return st.servers.State == connection.StateConnected
 		}
