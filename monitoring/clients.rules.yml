@@ -88,10 +88,12 @@ groups:
           description: "It has ended, hangs, or cannot be reached."
 
       # Without a server, the program cannot connect: that is the alert Deaf. One that hangs has ProgramHangs.
+      # resets() finds an expected program that crashes again and again, and is mostly absent.
       - alert: ProgramMissing
         expr: >-
           (
             vigil_proxy_program_clients == 0
+            or resets(vigil_proxy_program_clients[10m]) >= 3 and avg_over_time(vigil_proxy_program_clients[10m]) < 0.5
             or on(job, instance) vigil_proxy_missing_clients > 0
             or on(job, instance) (vigil_proxy_clients == 0 unless on(job, instance) vigil_client_hangs_for_seconds > 0)
           ) * on(job, instance) group_left(client, name) (vigil_client_connected{client="proxy"} == 1)
@@ -99,7 +101,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ with $labels.program }}The program {{ . }}{{ else }}A program{{ end }} is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
-          description: "It has ended, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
+          description: "It has ended, keeps crashing, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
 
       # Only the name of the job shows a proxy that has never started.
       - alert: ProxyDown

@@ -98,6 +98,14 @@ var situations = []situation{
 		p.nc.Close()
 		p.keep(long, "no "+clientsOf("orders"))
 	}},
+	{name: "program keeps crashing", kinds: "shared-proxy", fired: "ProgramMissing", lasting: "ProgramMissing", run: func(_ *testing.T, p *program) {
+		for range 7 {
+			p.nc.Close()
+			p.keep(80*time.Second, "no "+clientsOf("orders"))
+			p.connect(p.proxyURL, nats.Name("orders"))
+			p.keep(scrapeInterval, clientsOf("orders"))
+		}
+	}},
 	{name: "short job ends", kinds: "proxy shared-proxy", run: func(t *testing.T, p *program) {
 		before := p.scrape()["vigil_proxy_clients"]
 		p.connect(p.proxyURL, nats.Name("job"))
