@@ -3,6 +3,7 @@ package client
 import (
 	"crypto/tls"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -35,4 +36,11 @@ func (cl *Client) OtherServers() (others []OtherServer) {
 		others = append(others, other)
 	}
 	return others
+}
+
+// Announced returns the trusted addresses that the server in use announces for its cluster, including its own.
+func (cl *Client) Announced() []string {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return slices.Clone(cl.dialer.servers.announced)
 }

@@ -20,6 +20,7 @@ import (
 // in the order given, then discovered servers in random order. A server that has failed comes last.
 type serverList struct {
 	entries          []serverEntry
+	announced        []string // the addresses in the latest INFO
 	silent           liveness.SilentServers
 	tls              bool // every connection must be encrypted; never becomes false again
 	ignoreDiscovered bool // use only the servers given by the user
@@ -147,6 +148,7 @@ func (l *serverList) len() int {
 // INFO contains only addresses. So discovered servers get the credentials of the server in use. The credentials in
 // the user's other URLs may be for another cluster.
 func (l *serverList) discover(addresses []string, inUse server, rng *rand.Rand) {
+	l.announced = addresses
 	if len(addresses) == 0 || l.ignoreDiscovered {
 		return
 	}

@@ -15,14 +15,16 @@ import (
 
 // Ask sends a request and returns all replies. It returns no replies and no error if there are no responders. It
 // returns an error if the user has no permission, or if no reply arrived in time. Goroutines can use it at the
-// same time.
+// same time. It skips the replies for which [IsAboutOtherUser] is true.
 type Ask func(ctx context.Context, subject string, data string) ([][]byte, error)
 
 // QueryNATS takes a snapshot with NATS requests to the servers. Its contents depend on the user:
 //
 //   - For a user of the system account, it has all clients and streams of all servers.
 //   - For other users, it has only the clients of their own account. [Snapshot.AskStreams] adds streams.
-func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
+//
+// home is the name of the server to which ask is connected.
+func QueryNATS(ctx context.Context, ask Ask, home string) *Snapshot {
 	s := &Snapshot{At: time.Now()}
 	var user *User
 	var answers []answer
@@ -37,15 +39,14 @@ func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
 		s.queryOwnAccount(ctx, ask)
 	}
 	s.SetUser(user)
-	others := s.accountsInUse()
-	delete(others, cmp.Or(s.Account, globalAccount))
 	switch {
 	case len(s.Servers) == 0:
 		s.Unseen = append(s.Unseen, subscribersUnknown)
-	case s.Servers[0].query == nil && s.SystemAccount == "" && len(others) == 0:
+	case s.Servers[0].query == nil && s.SystemAccount == "" && !s.listsOtherAccounts(home):
 		s.OwnAccountOnly, s.Account = true, cmp.Or(s.Account, globalAccount)
 		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+", and the rules of mappings; "+seeAllAccounts)
 		s.noteUnseenServers()
+		s.useOwnAccountName()
 	case s.Servers[0].query == nil:
 		s.addGap("the streams and accounts", "log in as a user of the system account who may publish to $SYS.REQ.SERVER.>, or pass each server to --monitor; on a slow link, pass a longer --timeout")
 		fallthrough
@@ -53,6 +54,28 @@ func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
 		s.SystemAccount, s.Account = cmp.Or(s.SystemAccount, s.Account), ""
 	}
 	return s
+}
+
+// listsOtherAccounts reports whether the servers have listed clients outside the user's account. Beyond a leaf connection,
+// that account may have another name. With such connections, only the server home and its cluster count.
+func (s *Snapshot) listsOtherAccounts(home string) bool {
+	own := slices.IndexFunc(s.Servers, func(server Server) bool { return server.Name == home })
+	hasSameNames := own < 0 || !s.hasLeafs()
+	isOther := func(c Client) bool { return c.account() != cmp.Or(s.Account, globalAccount) }
+	return slices.ContainsFunc(s.Servers, func(server Server) bool {
+		return (hasSameNames || s.Servers[own].isSelfOrPeer(server.ID, server.config.Name)) && slices.ContainsFunc(server.Clients, isOther)
+	})
+}
+
+// useOwnAccountName moves all clients to the user's account. The request has reached them from there.
+func (s *Snapshot) useOwnAccountName() {
+	for i := range s.Servers {
+		server := &s.Servers[i]
+		for k := range server.Clients {
+			c := &server.Clients[k]
+			server.localAccount, c.Account = c.account(), s.Account
+		}
+	}
 }
 
 // briefly runs f with a third of the time that ctx has left. It is for requests that the server may not serve. If a
@@ -203,16 +226,25 @@ func (s *Snapshot) queryOwnAccount(ctx context.Context, ask Ask) {
 			s.addGap(fmt.Sprintf("all clients of %s (%v)", shortServerName(first.Server.Name), err), tryAgain)
 		}
 		server.ID, server.Name, server.Vigil = first.Server.ID, first.Server.Name, first.Server.Software == vigilSoftware
-		server.lacksJetStream = !server.Vigil && !first.Server.JetStream
+		server.lacksJetStream = !first.Server.JetStream
 		server.config.Name = first.Server.Cluster
 		s.InCluster = s.InCluster || first.Server.Cluster != ""
 		s.add(server)
 	}
 }
 
+const userRequest = "$SYS.REQ.USER.INFO"
+
+// IsAboutOtherUser reports whether a reply describes a user, and is not from the server with the name home. The other end
+// of a leaf connection answers, too, with the login of that connection.
+func IsAboutOtherUser(subject string, reply []byte, home string) bool {
+	var a answer
+	return subject == userRequest && json.Unmarshal(reply, &a) == nil && a.Server.Name != home
+}
+
 // CurrentUser returns the user of the connection, nil if the server does not answer.
 func CurrentUser(ctx context.Context, ask Ask) *User {
-	replies, _ := ask(ctx, "$SYS.REQ.USER.INFO", "") // an error is the same as no answer
+	replies, _ := ask(ctx, userRequest, "") // an error is the same as no answer
 	for _, text := range replies {
 		var answer struct {
 			Data *User `json:"data"`

@@ -16,22 +16,31 @@ import "slices"
 func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d := examine(subject, account, current, previous)
 	d.checkProof()
+	d.noteUnqueried()
 	d.finish()
 	return d.report
 }
 
 // checkProof turns an OK without proof into Unknown. It adds nothing to a report that has a problem already.
 func (d *diagnosis) checkProof() {
-	if slices.ContainsFunc(d.report.Findings, func(f Finding) bool { return f.Level > Note }) {
+	if d.hasProblem() {
 		return
 	}
-	d.checkUntraced()
+	if d.current.OwnAccountOnly {
+		d.checkUntraced()
+	} else {
+		d.checkUnqueriedLeafs()
+	}
 	for _, gap := range slices.Concat(d.current.Gaps, d.tracedGaps()) {
 		if d.mayHideLoss(gap) {
 			d.addOnce(Finding{Level: Unknown, Kind: kindUnknown, Remedy: gap.Remedy,
 				Text: "no problem was found, but the doctor could not see " + gap.What})
 		}
 	}
+}
+
+func (d *diagnosis) hasProblem() bool {
+	return slices.ContainsFunc(d.report.Findings, func(f Finding) bool { return f.Level > Note })
 }
 
 func (d *diagnosis) mayHideLoss(gap Gap) bool {
@@ -52,11 +61,8 @@ func (d *diagnosis) tracedGaps() (gaps []Gap) {
 		return nil // such a receiver has answered the probe
 	}
 	for _, t := range d.current.Tracing.Traces {
-		if t.imported != "" {
-			gaps = append(gaps, Gap{What: t.imported, Remedy: seeAllAccounts})
-		}
 		hasPlainSubscriber := slices.Contains(t.queues, "")
-		if hasPlainSubscriber && d.current.server(t.serverID) == nil {
+		if hasPlainSubscriber && d.current.server(t.serverID) == nil && !d.current.isBeyondLeaf(t) { // a leaf connection is in the list
 			gaps = append(gaps, Gap{What: "the subscribers at " + shortServerName(t.serverName), Remedy: seeAllServers})
 		}
 	}
@@ -89,8 +95,12 @@ func (s *Snapshot) mayHaveStream() bool {
 	if !slices.ContainsFunc(s.Servers, func(server Server) bool { return !server.lacksJetStream }) {
 		return false
 	}
+	if slices.ContainsFunc(s.Tracing.Traces, func(t Trace) bool { return t.isStored }) {
+		return true
+	}
+	if !s.MayPublish(streamListAPI) { // normal for a user without streams
+		return false
+	}
 	// A cluster that does not answer may have lost its leaders. A stream without a leader is in no trace.
-	mayLackLeader := s.InCluster && s.MayPublish(streamListAPI)
-	return mayLackLeader || slices.ContainsFunc(s.Tracing.Traces, func(t Trace) bool { return t.isStored }) ||
-		slices.ContainsFunc(s.Servers, func(server Server) bool { return !s.IsTraced(server.ID) })
+	return s.InCluster || slices.ContainsFunc(s.Servers, func(server Server) bool { return !s.IsTraced(server.ID) })
 }

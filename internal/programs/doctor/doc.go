@@ -18,9 +18,9 @@
 // and mappings of up to 256 accounts, and the mirrors and sources within an account.
 //
 // A user outside the system account sees neither these rules nor the routes. The command requests a [Trace] for such a
-// user, and waits a third of its timeout for slow servers if a receiver is missing. An older server would deliver the traced
-// message, so the first one goes to the doctor's own inbox. If there is a receiver, the command also traces at the other
-// servers of the cluster. A mapped subject gets up to 256 traces.
+// user, and waits a third of its timeout for slow servers if a receiver or a server is missing (unlisted.go, leafs.go).
+// An older server would deliver the traced message, so the first one goes to the doctor's own inbox. If there is a receiver,
+// the command also traces at the other servers. A mapped subject gets up to 256 traces.
 //
 // # When a subscriber is no proof
 //

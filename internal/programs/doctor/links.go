@@ -41,9 +41,10 @@ type remoteHub struct {
 type interest struct {
 	server           *Server
 	account, pattern string
-	subject          string // of the messages
-	leaf             *Leaf  // the connection that has subscribed for its clients; nil for other subscriptions
-	isRelay          bool   // it leads to a server in the snapshot, perhaps back to the publisher
+	subject          string  // of the messages
+	leaf             *Leaf   // the connection that has subscribed for its clients; nil for other subscriptions
+	via              leafEnd // the same connection, also for an ordinary user
+	isRelay          bool    // it leads to a server in the snapshot, perhaps back to the publisher
 	queue            string
 	// membersAt has the IDs of the servers with a member of the queue group. A message needs to reach only one of them.
 	// That is not so for a guard: while its first server answers, it delivers only the messages from there.
@@ -65,6 +66,11 @@ const checkNetwork = "check the network between these servers, and their logs"
 func (s *Server) lacksRoute(other *Server) bool {
 	isSameCluster := s.config.Name != "" && s.config.Name == other.config.Name && s.config.Port != 0 && other.config.Port != 0
 	return s.ID != other.ID && isSameCluster && s.answeredRoutez && other.answeredRoutez && !s.hasRoute(other.ID) && !other.hasRoute(s.ID)
+}
+
+// isSelfOrPeer reports whether the server with this ID and cluster name is s, or is in the cluster of s.
+func (s *Server) isSelfOrPeer(id, cluster string) bool {
+	return id == s.ID || cluster != "" && cluster == s.config.Name
 }
 
 func (s *Server) hasRoute(id string) bool {
@@ -248,11 +254,18 @@ func (s *Snapshot) mayPass(from, to *Server, in interest) bool {
 // leafDenies reports whether deny_exports or deny_imports stop subject on a leaf connection of from. A server does not report
 // which of its remotes has made a connection, so each of them counts.
 func leafDenies(from, to *Server, leaf Leaf, subject string) bool {
-	denies := func(entries []string) bool { return (&Subjects{Deny: entries}).denial(subject, "") != "" }
 	if leaf.IsSpoke {
-		return slices.ContainsFunc(from.links.hubs, func(hub remoteHub) bool { return denies(hub.Deny.Exports) })
+		return slices.ContainsFunc(from.links.hubs, func(hub remoteHub) bool { return denies(hub.Deny.Exports, subject) })
 	}
-	return slices.ContainsFunc(to.links.hubs, func(hub remoteHub) bool { return denies(hub.Deny.Imports) })
+	return to.deniesImport(subject)
+}
+
+func (s *Server) deniesImport(subject string) bool {
+	return slices.ContainsFunc(s.links.hubs, func(hub remoteHub) bool { return denies(hub.Deny.Imports, subject) })
+}
+
+func denies(entries []string, subject string) bool {
+	return (&Subjects{Deny: entries}).denial(subject, "") != ""
 }
 
 // leafOf returns the leaf connection that nats-server also lists as the client c, or nil.

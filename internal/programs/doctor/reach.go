@@ -13,7 +13,7 @@ import (
 // checkReach reports a barrier between a possible publisher and the subscription of who. sub is nil for a stream.
 // Equal subscriptions at one server get one finding.
 func (d *diagnosis) checkReach(who string, in interest, sub *Subscriber) {
-	key := fmt.Sprintf("%q %q %q %q %p %q", in.server.ID, in.account, in.pattern, in.queue, in.leaf, in.membersAt)
+	key := fmt.Sprintf("%q %q %q %q %p %q %q", in.server.ID, in.account, in.pattern, in.queue, in.leaf, in.via.name, in.membersAt)
 	if d.checked[key] {
 		return
 	}
@@ -66,7 +66,8 @@ func (s *Snapshot) leaderOf(g *Group) *Server {
 
 // tracedBarrier returns a barrier if a server has not passed the traced message on to the subscription's server.
 func (d *diagnosis) tracedBarrier(t Trace, in interest) *barrier {
-	if t.isDropped() || in.isRelay || t.serverID == in.server.ID || !overlap(in.pattern, cmp.Or(t.MappedTo, d.subject)) {
+	isLocal := t.serverID == in.server.ID || in.via.mayLeadTo(t)
+	if t.isDropped() || in.isRelay || isLocal || !overlap(in.pattern, cmp.Or(t.MappedTo, d.subject)) {
 		return nil
 	}
 	isPassed := t.leavesCluster || len(t.routes) > 0 // a peer may have the leaf connection
@@ -99,6 +100,9 @@ func (d *diagnosis) checkTraces() {
 			d.checkDeadEnd(t)
 		}
 		d.checkTracedRoutes(t)
+		if unseen := t.imported + "; " + seeAllAccounts; t.imported != "" && !slices.Contains(d.report.Unseen, unseen) {
+			d.report.Unseen = append(d.report.Unseen, unseen)
+		}
 	}
 }
 
@@ -143,16 +147,32 @@ func (d *diagnosis) checkTracedRoutes(t Trace) {
 func (s *Snapshot) AddTraces(traces []Trace) {
 	bySubject := func(a, b Trace) int { return cmp.Compare(a.MappedTo, b.MappedTo) }
 	for _, t := range slices.SortedFunc(slices.Values(traces), bySubject) {
-		// The user's other URLs may lead to another cluster, or have the login of another account.
-		isListed := slices.ContainsFunc(s.Servers, func(server Server) bool { return server.ID == t.serverID })
-		// Permissions or a split may keep a server of the cluster from the list.
-		isPeer := len(s.Tracing.Traces) > 0 && t.cluster != "" && t.cluster == s.Tracing.Traces[0].cluster
-		isRelevant := len(s.Tracing.Traces) == 0 || t.serverID == s.Tracing.Traces[0].serverID || isListed || isPeer
-		isSameAccount := len(s.Tracing.Traces) == 0 || t.account == s.Tracing.Traces[0].account
-		if isRelevant && isSameAccount && !s.hasTrace(t.serverID, t.MappedTo) {
+		if s.isRelevant(t) && !s.hasTrace(t.serverID, t.MappedTo) {
 			s.Tracing.Traces = append(s.Tracing.Traces, t)
 		}
 	}
+}
+
+// isRelevant reports whether t is from the user's account, at a server that is connected to the doctor's own. The user's
+// other URLs may lead to another cluster, or have the login of another account.
+func (s *Snapshot) isRelevant(t Trace) bool {
+	if len(s.Tracing.Traces) == 0 {
+		return true
+	}
+	home, isConnected := s.Tracing.Traces[0], false
+	for i := range s.Servers {
+		// Permissions or a split may keep a server of a cluster from the list.
+		if server := &s.Servers[i]; server.isSelfOrPeer(t.serverID, t.cluster) {
+			if server.localAccount != "" {
+				return t.account == server.localAccount
+			}
+			isConnected = true
+		}
+	}
+	if isConnected || t.serverID == home.serverID {
+		return t.account == home.account
+	}
+	return s.isBeyondLeaf(t) // the name of the account there is unknown
 }
 
 func (s *Snapshot) hasTrace(serverID, mappedTo string) bool {

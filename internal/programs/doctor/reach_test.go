@@ -125,7 +125,7 @@ func TestUnansweredQuestions(t *testing.T) {
 			}
 			return [][]byte{[]byte(`{"server":{"id":"N"},"data":` + data + `}`)}, nil
 		}
-		s := QueryNATS(t.Context(), ask)
+		s := QueryNATS(t.Context(), ask, "")
 		s.QueryAccounts(t.Context(), "")
 		if r := Diagnose("orders", "", s, nil); r.Status != tc.status {
 			t.Errorf("%s fails: want %s, got:\n%s", tc.failing, levelNames[tc.status], r.Text())
@@ -142,7 +142,7 @@ func TestAccountOfOldServer(t *testing.T) {
 		return [][]byte{[]byte(`{"server":{"id":"N"},"data":{"connections":[{"cid":1,"name":"vigil doctor","account":"APP"},
 			{"cid":2,"account":"APP","subscriptions_list_detail":[{"subject":"orders"}]}]}}`)}, nil
 	}
-	s := QueryNATS(t.Context(), ask)
+	s := QueryNATS(t.Context(), ask, "")
 	checkReport(t, Diagnose("orders", "", s, nil), Note, "")
 	checkReport(t, Diagnose("prices", "", s, nil), Unknown,
 		"unknown unknown: no subscriber to prices in account APP was found, but the doctor could not see whether the messages pass to another account")
@@ -245,7 +245,7 @@ func TestUnansweredQuestionsWithSubscriber(t *testing.T) {
 					return [][]byte{[]byte(`{"data":{"account":"$SYS"}}`)}, nil
 				}
 				return [][]byte{[]byte(answer)}, nil
-			})
+			}, "")
 			s.QueryAccounts(t.Context(), "")
 			want := Unknown
 			if failing == "nothing" {

@@ -110,3 +110,11 @@ func FuzzSplitAddress(f *testing.F) {
 		}
 	})
 }
+
+func TestMinServers(t *testing.T) {
+	for addresses, want := range map[string]int{"": 0, "10.0.0.1:4222 172.17.0.1:4222 [fd00::1]:4222": 1, "10.0.0.1:4222 10.0.0.1:4223": 2, "n1:4222 n2:4222 10.0.0.1:4222": 3} {
+		if n := minServers(strings.Fields(addresses)); n != want {
+			t.Errorf("%s: %d servers, want %d", addresses, n, want)
+		}
+	}
+}

@@ -69,6 +69,7 @@ type Server struct {
 	monitorHost    string        // the host in its monitoring URL, "" without one
 	staleAfter     time.Duration // after which ping_interval and ping_max close a stale connection, 0 if unknown
 	systemAccount  string
+	localAccount   string              // its own name for the account of an ordinary user; "" if it has listed no client
 	cluster        string              // the name of its gateway
 	gateways       map[string]string   // by the name of another cluster: the ID of the server to which it is connected
 	accounts       map[string]*Account // by name; nil if the rules were not read at this server

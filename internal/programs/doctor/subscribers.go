@@ -94,7 +94,8 @@ func (d *diagnosis) listSubscribers(found []subscribed) {
 			d.checkDenial(conn.server, conn.client, &sub)
 			d.checkReach(conn.client.name(), interest{
 				server: conn.server, account: sub.Account, pattern: sub.Subject, subject: d.arrivesAs(sub.Account, sub.Subject),
-				leaf: conn.server.leafOf(conn.client), isRelay: d.isRelay(conn), queue: sub.Queue, membersAt: servers[sub.group()],
+				leaf: conn.server.leafOf(conn.client), via: conn.server.leafEndOf(conn.client),
+				isRelay: d.isRelay(conn), queue: sub.Queue, membersAt: servers[sub.group()],
 			}, &sub)
 			k := key{d.owners[conn.client], sub.Subject, sub.Queue}
 			if listed := single[k]; len(listed) > 0 && d.report.Subscribers[listed[0]].Server != sub.Server {

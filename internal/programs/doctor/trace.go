@@ -32,8 +32,9 @@ func (t *Trace) isDropped() bool { return t.IsMapped && t.MappedTo == "" }
 
 // TraceFailure is the reason for a missing trace.
 type TraceFailure struct {
-	Cause TraceCause
-	Text  string // with the address or the subject
+	Cause   TraceCause
+	Text    string // with the address or the subject
+	Address string // "" unless another server than the doctor's own was tried
 }
 
 // TraceCause selects the remedy for a [TraceFailure].
@@ -57,6 +58,8 @@ type Tracing struct {
 	Traces []Trace
 	// Failures has the reasons why servers have no trace.
 	Failures []TraceFailure
+	// Announced has the addresses that the doctor's own server announces for its cluster.
+	Announced []string
 }
 
 // Kinds of connections in a trace.

@@ -50,9 +50,7 @@ func (d *diagnosis) untraced() (servers []*Server) {
 	if !s.OwnAccountOnly || len(s.Servers) < 2 {
 		return nil
 	}
-	hasLeafs := slices.ContainsFunc(s.Servers, func(server Server) bool {
-		return slices.ContainsFunc(server.Clients, func(c Client) bool { return c.Kind == leafKind && c.Stop == nil })
-	})
+	hasLeafs := s.hasLeafs()
 	for i := range s.Servers {
 		from := &s.Servers[i]
 		if !s.IsTraced(from.ID) && slices.ContainsFunc(d.interests, func(in interest) bool { return in.needsPermission(from, hasLeafs) }) {
@@ -74,7 +72,8 @@ func (in interest) needsPermission(from *Server, hasLeafs bool) bool {
 // checkUntraced reports the untraced servers. A failed address does not show its server's name, so the finding has
 // one reason for each cause.
 func (d *diagnosis) checkUntraced() {
-	var names, reasons, remedies []string
+	var reasons, remedies []string
+	names := d.unlisted()
 	for _, server := range d.untraced() {
 		names = append(names, server.label())
 	}
@@ -86,7 +85,7 @@ func (d *diagnosis) checkUntraced() {
 		return cmp.Or(cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Text, b.Text))
 	})
 	if len(failures) == 0 {
-		failures = []TraceFailure{{traceNoAddress, "no known address leads there"}}
+		failures = []TraceFailure{{Cause: traceNoAddress, Text: "no known address leads there"}}
 	}
 	for _, f := range slices.CompactFunc(failures, func(a, b TraceFailure) bool { return a.Cause == b.Cause }) {
 		reasons = append(reasons, printableUpTo(f.Text, maxReason))
@@ -95,6 +94,9 @@ func (d *diagnosis) checkUntraced() {
 		}
 	}
 	remedy := "log in as a user of the system account, or pass each server to --monitor"
+	if d.current.hasLeafs() { // the system account often ends at a leaf connection
+		remedy = monitorBothEnds
+	}
 	if len(remedies) > 0 {
 		remedy = strings.Join(remedies, "; ") + "; or " + remedy
 	}

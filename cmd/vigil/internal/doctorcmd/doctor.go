@@ -62,7 +62,8 @@ UNKNOWN if a request gets no answer, or if an unseen server may have a subscribe
 
 An ordinary user cannot read the permissions of routes. So the command logs in at each
 server, and traces a message. The result is UNKNOWN if a necessary trace is missing.
-Traces need nats-server 2.11, a SUBJECT without wildcards, and permission to publish.
+Traces need nats-server 2.11, a SUBJECT without wildcards, and permission to publish
+to SUBJECT and to the inboxes. Pass the URLs of leaf nodes and hubs, too.
 
 The command takes a second or two, and about 3 s if a server is dead. Subscribers to
 SUBJECT receive no message from it, except with --probe.

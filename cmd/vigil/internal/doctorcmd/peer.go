@@ -72,7 +72,7 @@ func (p *peer) open(ctx context.Context) error {
 
 // explain returns the failure for an error of open or of a trace. Call it before close.
 func (p *peer) explain(err error) *doctor.TraceFailure {
-	f := &doctor.TraceFailure{Cause: doctor.TraceUnanswered, Text: cli.Text(err)}
+	f := &doctor.TraceFailure{Cause: doctor.TraceUnanswered, Text: cli.Text(err), Address: p.address}
 	_, isLoginRefused := errors.AsType[*subscriber.AuthError](err)
 	_, isForbidden := errors.AsType[*subscriber.PermissionError](err)
 	_, namesServer := errors.AsType[*subscriber.ConnectError](err)

@@ -19,24 +19,26 @@ const maxPeers = 16
 // tracing has the connections for traces. An ordinary user needs one at each server, because it cannot read the
 // permissions of routes.
 type tracing struct {
-	home   peer
-	others []*peer
+	home      peer
+	others    []*peer
+	connectAt func(ctx context.Context, name string, server client.OtherServer) (*subscriber.Subscriber, error)
 }
 
 // init makes no connection yet.
 func (t *tracing) init(conn connect.Connector) {
+	t.connectAt = conn.SubscriberAt
 	t.home = peer{inboxPrefix: conn.InboxPrefix(), connect: func(ctx context.Context) (*subscriber.Subscriber, error) {
 		return conn.Subscriber(ctx, doctor.Name)
 	}}
 }
 
 // setOthers makes sure that each server has a peer, and closes the other peers.
-func (t *tracing) setOthers(conn connect.Connector, servers []client.OtherServer) {
+func (t *tracing) setOthers(servers []client.OtherServer) {
 	old := t.others
 	t.others = nil
 	for _, server := range servers {
-		p := &peer{address: server.Address, inboxPrefix: conn.InboxPrefix(), connect: func(ctx context.Context) (*subscriber.Subscriber, error) {
-			return conn.SubscriberAt(ctx, doctor.Name, server)
+		p := &peer{address: server.Address, inboxPrefix: t.home.inboxPrefix, connect: func(ctx context.Context) (*subscriber.Subscriber, error) {
+			return t.connectAt(ctx, doctor.Name, server)
 		}}
 		if i := slices.IndexFunc(old, func(known *peer) bool { return known.address == server.Address }); i >= 0 {
 			old[i].connect = p.connect // the address may need TLS by now
@@ -88,20 +90,21 @@ func (src *sources) traceAtHome(ctx context.Context, snapshot *doctor.Snapshot) 
 // traceAtPeers adds the traces of the other servers, and the reasons for the missing ones.
 func (src *sources) traceAtPeers(ctx context.Context, snapshot *doctor.Snapshot) {
 	canTrace := len(snapshot.Tracing.Traces) > 0 && len(snapshot.Tracing.Failures) == 0
-	mayHavePeers := snapshot.InCluster || len(snapshot.Servers) > 1
-	if !canTrace || !mayHavePeers || snapshot.LacksReceiver(src.subject, src.flags.account) { // without a receiver, no trace leads to OK
+	if !canTrace || !snapshot.MayHavePeers() || snapshot.LacksReceiver(src.subject, src.flags.account) { // without a receiver, no trace leads to OK
 		return
 	}
-	servers := src.tracing.home.tracer.client.OtherServers() // it decides which servers get the credentials, and whether they need TLS
+	home := src.tracing.home.tracer.client
+	snapshot.Tracing.Announced = home.Announced()
+	servers := home.OtherServers() // it decides which servers get the credentials, and whether they need TLS
 	if len(servers) > maxPeers {
 		snapshot.Tracing.Failures = append(snapshot.Tracing.Failures, doctor.TraceFailure{Cause: doctor.TraceTooManyServers,
 			Text: fmt.Sprintf("it tries only %d of the %d other addresses", maxPeers, len(servers))})
 		servers = servers[:maxPeers]
 	}
-	src.tracing.setOthers(src.conn, servers)
+	src.tracing.setOthers(servers)
 	needed := snapshot.ServersToTrace(src.subject, src.flags.account)
 	lacksTrace := func() bool {
-		return slices.ContainsFunc(needed, func(id string) bool { return !snapshot.IsTraced(id) })
+		return slices.ContainsFunc(needed, func(id string) bool { return !snapshot.IsTraced(id) }) || snapshot.LacksServer(src.subject, src.flags.account)
 	}
 	src.traceAt(ctx, snapshot, (*peer).isDue, lacksTrace)
 	if lacksTrace() {

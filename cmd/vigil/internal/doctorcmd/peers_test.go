@@ -1,19 +1,23 @@
 package doctorcmd
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/client"
 	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
+	"vigil/subscriber"
 )
 
 // expectOnce checks the first report that has the text ready. An ordinary user's report may lack a slow server.
@@ -92,22 +96,30 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 			if tc.logins == 0 {
 				status, want = unknown, "pass a URL of each server that works"
 			}
-			next, reports := watch(t, "jobs", flags), 0
+			// n1 cannot count the attempts: on a busy machine, one attempt dials several times.
+			var attempts atomic.Int64
+			src := connectDoctor(t, "jobs", flags)
+			src.tracing.connectAt = func(ctx context.Context, name string, other client.OtherServer) (*subscriber.Subscriber, error) {
+				sub, err := src.conn.SubscriberAt(ctx, name, other)
+				if err != nil && other.Address != n2.Addr().String() {
+					attempts.Add(1)
+				}
+				return sub, err
+			}
+			next, reports := watchSources(t, src), int64(0)
 			for range 2 {
 				expectOfPair(t, func() doctor.Report { reports++; return next() }, status, want)
 			}
 			list, err := n1.Connz(&server.ConnzOptions{State: server.ConnAll})
 			testenv.Must(t, err)
-			logins, attempts := 0, 0
+			logins := 0
 			for _, c := range list.Conns {
 				if c.Name == doctor.Name {
 					logins++
-				} else if c.Stop != nil {
-					attempts++
 				}
 			}
-			if logins != tc.logins || attempts > reports {
-				t.Errorf("n1 has %d logins and %d failed attempts, want %d and at most 1 for each report", logins, attempts, tc.logins)
+			if logins != tc.logins || attempts.Load() > reports {
+				t.Errorf("n1 has %d logins and %d failed attempts, want %d and at most 1 for each report", logins, attempts.Load(), tc.logins)
 			}
 		})
 	}

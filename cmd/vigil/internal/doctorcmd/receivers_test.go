@@ -136,14 +136,15 @@ func TestDoctorRefusedJSZ(t *testing.T) {
 	expect(t, "s1", " --within lesson -s "+b.URL(), warning, "the stream s1 has no consumer")
 }
 
-// One healthy subscriber is no proof if the messages also go to a place that the user cannot see.
+// The report names the places that the user cannot see. Only a traced stream prevents OK.
 func TestDoctorHiddenReceivers(t *testing.T) {
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
 	s := startServer(t, "n1", fmt.Sprintf(`jetstream {store_dir: %q}
 		accounts {
 			APP {jetstream: enabled, exports: [{stream: news}]
-				users: [{user: app, password: p}, {user: core, password: p, permissions: {publish: {deny: "$JS.>"}}}]}
+				users: [{user: app, password: p}, {user: core, password: p, permissions: {publish: {deny: "$JS.>"}}}
+					{user: narrow, password: p, permissions: {publish: ["$SYS.REQ.>", plain]}}]}
 			OTHER {users: [{user: other, password: p}], imports: [{stream: {account: APP, subject: news}}]}}`, t.TempDir()))
 	nc := login(t, s, "app")
 	js, err := nc.JetStream(nats.MaxWait(testenv.Patience))
@@ -153,8 +154,23 @@ func TestDoctorHiddenReceivers(t *testing.T) {
 	subscribe(t, nc, "plain", "stored", "news")
 	subscribe(t, login(t, s, "other"), "news")
 	expect(t, "plain", as("core", s), ok, "not seen: the streams")
+	expect(t, "plain", as("narrow", s), ok, "not seen: the streams") // it cannot trace
 	expect(t, "stored", as("core", s), unknown, "could not see the streams")
 	expect(t, "stored", as("app", s), ok, "")
-	expect(t, "news", as("app", s), unknown, "the subscribers in account OTHER")
+	expect(t, "news", as("app", s), ok, "not seen: the subscribers in account OTHER")
 	expect(t, "news", monitor(s), ok, "2 subscribers")
+}
+
+// The subscriber to $JS.> prevents "no responders" for the list of streams, and a wildcard prevents the trace.
+func TestDoctorBrokerWithoutJetStream(t *testing.T) {
+	testenv.NeedAll(t) // the doctor waits for that list
+	t.Parallel()
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
+	nc, err := natsserver.Connect(b.URL())
+	testenv.Must(t, err)
+	t.Cleanup(nc.Close)
+	subscribe(t, nc, "jobs.a", "$JS.>")
+	expect(t, "jobs.*", " --within lesson -s "+b.URL(), ok, "not seen: the streams")
 }

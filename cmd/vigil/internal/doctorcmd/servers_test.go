@@ -158,6 +158,11 @@ func monitor(servers ...*server.Server) (flags string) {
 // watch returns a function that makes the next report, as vigil doctor --watch does, but without a wait.
 func watch(t *testing.T, subject, flags string) (next func() doctor.Report) {
 	t.Helper()
+	return watchSources(t, connectDoctor(t, subject, flags))
+}
+
+func connectDoctor(t *testing.T, subject, flags string) *sources {
+	t.Helper()
 	var f doctorFlags
 	cmd := &cobra.Command{}
 	f.register(cmd)
@@ -165,6 +170,10 @@ func watch(t *testing.T, subject, flags string) (next func() doctor.Report) {
 	src, err := f.connectSources(t.Context(), subject)
 	testenv.Must(t, err)
 	t.Cleanup(src.close)
+	return src
+}
+
+func watchSources(t *testing.T, src *sources) (next func() doctor.Report) {
 	var first *doctor.Snapshot
 	return func() doctor.Report {
 		current, err := src.takeSnapshot(t.Context())
@@ -173,7 +182,7 @@ func watch(t *testing.T, subject, flags string) (next func() doctor.Report) {
 			first = current
 		}
 		src.retrySilent()
-		return doctor.Diagnose(subject, f.account, current, first)
+		return doctor.Diagnose(src.subject, src.flags.account, current, first)
 	}
 }
 

@@ -184,7 +184,6 @@ func (src *sources) takeSnapshot(ctx context.Context) (*doctor.Snapshot, error) 
 		return &doctor.Snapshot{At: time.Now(), Refused: src.refusal, ConnectionLoss: lost}, nil // requests would get no answer
 	case !useHTTP:
 		snapshot = src.queryNATS(ctx)
-		src.traceAtPeers(ctx, snapshot)
 	default:
 		var err error
 		snapshot, err = src.queryMonitoring(ctx)
@@ -221,22 +220,34 @@ func (src *sources) queryMonitoring(ctx context.Context) (snapshot *doctor.Snaps
 	return snapshot, nil
 }
 
-// queryNATS takes a snapshot with NATS requests. A user outside the system account cannot see all places that the
-// messages reach. So queryNATS asks the server for a trace. If a receiver seems to be missing, it waits
-// longer for the other servers of a cluster.
-func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
-	src.step(ctx, func(ctx context.Context) { snapshot = doctor.QueryNATS(ctx, src.watchedAsk) })
-	src.addDetails(ctx, snapshot)
-	if src.subject == "" || !snapshot.OwnAccountOnly {
-		return snapshot
+// queryNATS takes a snapshot with NATS requests. If a receiver or a server seems to be missing, it waits longer for the
+// other servers, once for each report.
+func (src *sources) queryNATS(ctx context.Context) *doctor.Snapshot {
+	quick := src.queryAndTrace(ctx)
+	if src.subject == "" || src.waitLonger || src.hasWaited || !src.mayLackSlowServer(quick) {
+		return quick
 	}
-	src.traceAtHome(ctx, snapshot)
-	mayHaveSlowServer := snapshot.InCluster && !snapshot.TracesEndNowhere()
-	if mayHaveSlowServer && !src.waitLonger && !src.hasWaited && snapshot.LacksReceiver(src.subject, src.flags.account) {
-		quickServers := len(snapshot.Servers)
-		src.waitLonger, src.hasWaited = true, true
-		snapshot = src.queryNATS(ctx)
-		src.waitLonger = len(snapshot.Servers) > quickServers
+	src.waitLonger, src.hasWaited = true, true
+	snapshot := src.queryAndTrace(ctx)
+	src.waitLonger = len(snapshot.Servers) > len(quick.Servers)
+	return snapshot
+}
+
+func (src *sources) mayLackSlowServer(s *doctor.Snapshot) bool {
+	mayHaveFarReceiver := s.OwnAccountOnly && s.InCluster && !s.TracesEndNowhere()
+	return mayHaveFarReceiver && s.LacksReceiver(src.subject, src.flags.account) || s.LacksServer(src.subject, src.flags.account)
+}
+
+// queryAndTrace queries the servers once. A user outside the system account cannot see all places that the messages
+// reach, so it also gets traces.
+func (src *sources) queryAndTrace(ctx context.Context) (snapshot *doctor.Snapshot) {
+	src.step(ctx, func(ctx context.Context) {
+		snapshot = doctor.QueryNATS(ctx, src.watchedAsk, src.pub.Status().ServerName)
+	})
+	src.addDetails(ctx, snapshot)
+	if src.subject != "" && snapshot.OwnAccountOnly {
+		src.traceAtHome(ctx, snapshot)
+		src.traceAtPeers(ctx, snapshot)
 	}
 	return snapshot
 }
@@ -309,6 +320,9 @@ func (src *sources) ask(ctx context.Context, subj, data string) (answers [][]byt
 			return nil, fmt.Errorf("no answer within %v", src.flags.timeout)
 		default:
 			return nil, errors.New(cli.Text(err))
+		}
+		if doctor.IsAboutOtherUser(subj, reply.Data, src.pub.Status().ServerName) {
+			continue
 		}
 		answers = append(answers, reply.Data)
 		if !strings.Contains(subj, ".PING.") {

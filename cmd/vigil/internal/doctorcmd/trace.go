@@ -32,16 +32,10 @@ type tracer struct {
 // newTracer closes sub if it fails.
 func newTracer(sub *subscriber.Subscriber, inboxPrefix string) (_ *tracer, err error) {
 	t := &tracer{sub: sub, inboxPrefix: inboxPrefix}
-	// A subscriber shares its client only once, so the tracer records it for the publisher's call.
-	type recorder struct {
-		*subscriber.Subscriber
-		client.ShareFunc
+	t.client, err = client.Of(sub)
+	if err == nil {
+		t.pub, err = publisher.From(sub)
 	}
-	t.pub, err = publisher.From(recorder{sub, func(onRefused func(*subscriber.PermissionError, int64)) (client.Shared, error) {
-		shared, err := client.Share(sub, onRefused)
-		t.client = shared.Client
-		return shared, err
-	}})
 	if err != nil {
 		return nil, errors.Join(err, sub.Close())
 	}

@@ -260,8 +260,16 @@ func TestDoctorLeafNode(t *testing.T) {
 	both := monitor(hub, leaf)
 	expect(t, "up.a", both, ok, "there is a subscriber")
 	expect(t, "down.a", both, ok, "there is a subscriber")
-	// The account has another name at the leaf node, so an ordinary user cannot follow the messages.
-	expectOnce(t, watch(t, "down.a", as("app", hub)), "in 2 accounts", unknown, "pass each server to --monitor")
+	// The account is APP at the hub, and $G at the leaf node.
+	fromHub, fromLeaf := as("app", hub)+" -s "+leaf.ClientURL(), as("app", leaf)+" -s "+hub.ClientURL()
+	expect(t, "down.a", as("app", hub), ok, "not seen: accounts other than APP")
+	expectOfPair(t, watch(t, "up.a", fromHub), ok, "there is a subscriber")
+	expectOfPair(t, watch(t, "down.a", fromLeaf), ok, "accounts other than $G")
+	expectOfPair(t, watch(t, "up.secret", fromHub), unknown, "published at shop may not reach")
+	expectOfPair(t, watch(t, "down.secret", fromLeaf), unknown, "published at hub may not reach")
+	expect(t, "up.secret", monitor(hub), unknown, "published at shop, which the doctor has not queried")
+	expect(t, "down.secret", monitor(leaf), unknown, "deny_imports")
+	expect(t, "down.a", monitor(hub), ok, "not seen: the clients and permissions at shop")
 	expect(t, "up.secret", both, unknown, "published at shop may not reach")
 	expect(t, "down.secret", both, unknown, "published at hub may not reach")
 	expect(t, "down.a", both+" --account APP", ok, "there is a subscriber")
