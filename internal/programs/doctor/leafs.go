@@ -48,6 +48,14 @@ func (e leafEnd) mayLeadTo(t Trace) bool {
 	return e.at != nil && !e.at.isSelfOrPeer(t.serverID, t.cluster) && (e.name == "" || e.name == t.serverName)
 }
 
+// isSingleLeaf reports whether s is a leaf node without a cluster. It reports its own name as the cluster's.
+func (s *Server) isSingleLeaf() bool { return s.Name != "" && s.config.Name == s.Name }
+
+// isHubOf reports whether s can reach leaf only by its own leaf connection. s may be nil.
+func (s *Server) isHubOf(leaf *Server) bool {
+	return s != nil && leaf.isSingleLeaf() && slices.ContainsFunc(s.Clients, func(c Client) bool { return s.leafEndOf(&c).name == leaf.Name })
+}
+
 // leafEnds returns the open leaf connections of all servers.
 func (s *Snapshot) leafEnds() (ends []leafEnd) {
 	for i := range s.Servers {

@@ -76,6 +76,8 @@ func (d *diagnosis) tracedBarrier(t Trace, in interest) *barrier {
 		isPassed = isPassed || slices.Contains(t.queues, in.queue)
 	case t.cluster != "" && t.cluster == in.server.config.Name:
 		isPassed = slices.Contains(t.routes, in.server.Name)
+	case d.current.server(t.serverID).isHubOf(in.server):
+		isPassed = slices.Contains(t.leafs, in.server.Name)
 	}
 	if isPassed {
 		return nil

@@ -20,6 +20,7 @@ type Trace struct {
 	account                       string // of the publisher
 
 	routes        []string // names of the peers that would get it
+	leafs         []string // names of the leaf nodes and hubs that would get it
 	queues        []string // groups with a member at this server that would get it
 	denied        []uint64 // clients whose permissions deny it
 	leavesCluster bool     // a gateway or leaf connection would get it
@@ -126,7 +127,9 @@ func ParseTrace(data []byte) (*Trace, error) {
 		switch e.Kind {
 		case traceRouter:
 			t.routes = append(t.routes, e.Name)
-		case traceGateway, traceLeaf:
+		case traceLeaf:
+			t.leafs, t.leavesCluster = append(t.leafs, e.Name), true
+		case traceGateway:
 			t.leavesCluster = true
 		case traceClient:
 			t.queues = append(t.queues, e.Queue)

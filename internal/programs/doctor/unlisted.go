@@ -43,9 +43,8 @@ func (s *Snapshot) lacksPeer() bool {
 	for _, t := range s.Tracing.Traces {
 		clusters[t.serverID] = t.cluster
 	}
-	// A single server needs a cluster name for a gateway, but another server answers then. A single leaf node reports its
-	// own name as the cluster's.
-	if first := &s.Servers[0]; len(clusters) == 1 && first.config.Name != first.Name {
+	// A single server needs a cluster name for a gateway, but another server answers then.
+	if len(clusters) == 1 && !s.Servers[0].isSingleLeaf() {
 		return true
 	}
 	found := 0

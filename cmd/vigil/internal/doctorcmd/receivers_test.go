@@ -70,6 +70,15 @@ func TestDoctorCountsNoLeafConnections(t *testing.T) {
 	expectOnce(t, watch(t, "jobs", as("app", hub)), allAnswer, unknown, "published at west; the doctor could not trace one: no known address")
 	expectOnce(t, watch(t, "jobs", everywhere), allAnswer, ok, "there is a subscriber")
 
+	// A trace to one leaf node is no proof for another one.
+	north := startServer(t, "north", strings.Replace(conf, "account: APP}", "account: APP, deny_imports: jobs}", 1))
+	atNorth := login(t, north, "app")
+	subscribe(t, atNorth, "jobs")
+	awaitInterest(t, hub, north, atNorth)
+	expectOnce(t, watch(t, "jobs", as("app", hub)), "4 servers answered", unknown, "published at hub may not reach app at north")
+	natsserver.Stop(north)
+	testenv.Eventually(t, "north has left", func() bool { return hub.NumLeafNodes() == 2 })
+
 	// The leaf nodes have a subscription for the hub's stream. A message from the hub does not need it.
 	atHub := login(t, hub, "app")
 	js, err := atHub.JetStream(nats.MaxWait(testenv.Patience))
@@ -132,8 +141,9 @@ func TestDoctorRefusedJSZ(t *testing.T) {
 		_, err := nc.Request(fmt.Sprint("$JS.API.STREAM.CREATE.s", i), config, testenv.Patience)
 		testenv.Must(t, err)
 	}
-	expect(t, "s1", " --monitor "+b.MonitorAddr().String(), unknown, "log in as a user of the publishers' account")
-	expect(t, "s1", " --within lesson -s "+b.URL(), warning, "the stream s1 has no consumer")
+	const timeout = " --timeout 5m" // these lists need seconds of CPU time
+	expect(t, "s1", timeout+" --monitor "+b.MonitorAddr().String(), unknown, "log in as a user of the publishers' account")
+	expect(t, "s1", timeout+" --within lesson -s "+b.URL(), warning, "the stream s1 has no consumer")
 }
 
 // The report names the places that the user cannot see. Only a traced stream prevents OK.
