@@ -298,3 +298,47 @@ func (s *Snapshot) namesAt(server *Server, account string) (names []string) {
 func (s *Server) hasLeaf(other *Server, account string) bool {
 	return slices.ContainsFunc(s.Leafs, func(leaf Leaf) bool { return leaf.Name == other.Name && leaf.Account == account })
 }
+
+// leafEnd is one end of a leaf connection. The zero value means that there is no such connection.
+type leafEnd struct {
+	at      *Server
+	account string
+	name    string // of the server at the other end; an ordinary user gets "" for a hub
+	isSpoke bool   // the other end is the hub; false if unknown
+}
+
+// leafEndOf returns the leaf connection that s lists as the client c.
+func (s *Server) leafEndOf(c *Client) leafEnd {
+	if leaf := s.leafOf(c); leaf != nil {
+		return leaf.endAt(s)
+	}
+	if c.Kind == leafKind && c.Stop == nil {
+		return leafEnd{at: s, account: c.account(), name: c.Name}
+	}
+	return leafEnd{}
+}
+
+func (l Leaf) endAt(s *Server) leafEnd {
+	return leafEnd{at: s, account: l.Account, name: l.Name, isSpoke: l.IsSpoke}
+}
+
+// label names the server at the other end.
+func (e leafEnd) label() string {
+	if e.name == "" {
+		return "the hub of " + e.at.label()
+	}
+	return shortServerName(e.name)
+}
+
+// mayLeadTo reports whether t may be from the server at the other end.
+func (e leafEnd) mayLeadTo(t Trace) bool {
+	return e.at != nil && !e.at.isSelfOrPeer(t.serverID, t.cluster) && (e.name == "" || e.name == t.serverName)
+}
+
+// isSingleLeaf reports whether s is a leaf node without a cluster. It reports its own name as the cluster's.
+func (s *Server) isSingleLeaf() bool { return s.Name != "" && s.config.Name == s.Name }
+
+// isHubOf reports whether s can reach leaf only by its own leaf connection. s may be nil.
+func (s *Server) isHubOf(leaf *Server) bool {
+	return s != nil && leaf.isSingleLeaf() && slices.ContainsFunc(s.Clients, func(c Client) bool { return s.leafEndOf(&c).name == leaf.Name })
+}

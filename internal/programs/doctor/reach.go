@@ -145,38 +145,6 @@ func (d *diagnosis) checkTracedRoutes(t Trace) {
 	}
 }
 
-// AddTraces adds the traces of one server, without repeats. The first call must be for the doctor's own server.
-func (s *Snapshot) AddTraces(traces []Trace) {
-	bySubject := func(a, b Trace) int { return cmp.Compare(a.MappedTo, b.MappedTo) }
-	for _, t := range slices.SortedFunc(slices.Values(traces), bySubject) {
-		if s.isRelevant(t) && !s.hasTrace(t.serverID, t.MappedTo) {
-			s.Tracing.Traces = append(s.Tracing.Traces, t)
-		}
-	}
-}
-
-// isRelevant reports whether t is from the user's account, at a server that is connected to the doctor's own. The user's
-// other URLs may lead to another cluster, or have the login of another account.
-func (s *Snapshot) isRelevant(t Trace) bool {
-	if len(s.Tracing.Traces) == 0 {
-		return true
-	}
-	home, isConnected := s.Tracing.Traces[0], false
-	for i := range s.Servers {
-		// Permissions or a split may keep a server of a cluster from the list.
-		if server := &s.Servers[i]; server.isSelfOrPeer(t.serverID, t.cluster) {
-			if server.localAccount != "" {
-				return t.account == server.localAccount
-			}
-			isConnected = true
-		}
-	}
-	if isConnected || t.serverID == home.serverID {
-		return t.account == home.account
-	}
-	return s.isBeyondLeaf(t) // the name of the account there is unknown
-}
-
 func (s *Snapshot) hasTrace(serverID, mappedTo string) bool {
 	return slices.ContainsFunc(s.Tracing.Traces, func(t Trace) bool { return t.serverID == serverID && t.MappedTo == mappedTo })
 }

@@ -167,10 +167,32 @@ func connectDoctor(t *testing.T, subject, flags string) *sources {
 	cmd := &cobra.Command{}
 	f.register(cmd)
 	testenv.Must(t, cmd.ParseFlags(strings.Fields("--timeout 15s"+flags)))
-	src, err := f.connectSources(t.Context(), subject)
-	testenv.Must(t, err)
+	var src *sources
+	testenv.Eventually(t, "the doctor uses its first URL", func() bool {
+		var err error
+		src, err = f.connectSources(t.Context(), subject)
+		testenv.Must(t, err)
+		if usesFirstURL(t, src, flags) {
+			return true
+		}
+		src.close()
+		return false
+	})
 	t.Cleanup(src.close)
 	return src
+}
+
+// usesFirstURL reports whether the requests and the first trace go to the first server in flags. A report depends on that
+// server. On a busy machine, a client also tries the next URL, which may be faster.
+func usesFirstURL(t *testing.T, src *sources, flags string) bool {
+	t.Helper()
+	urls := strings.Split(flags, " -s ")[1:]
+	if len(urls) < 2 {
+		return true
+	}
+	first, home := strings.Fields(urls[0])[0], &src.tracing.home
+	testenv.Must(t, home.open(t.Context()))
+	return src.pub.Status().Server == first && home.tracer.sub.Status().Server == first
 }
 
 func watchSources(t *testing.T, src *sources) (next func() doctor.Report) {
