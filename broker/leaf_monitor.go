@@ -21,7 +21,7 @@ func (ls *leaves) describe() []monitor.Leaf {
 		}
 		if lc := l.hub.Load(); lc != nil && !lc.isCutOff.Load() {
 			state.Conn = lc.describeLeafConn()
-			state.Conn.SomeSubs = lc.someSubs
+			state.Conn.SomeSubs, state.Conn.ListSubs = lc.someSubs, lc.listSubs
 		} else if problem := l.problem.Load(); problem != nil {
 			state.Problem = *problem
 		}
@@ -29,7 +29,7 @@ func (ls *leaves) describe() []monitor.Leaf {
 	}
 	for _, n := range ls.leafNodes() {
 		state := monitor.Leaf{Account: n.account.name, Accepted: true, Isolated: n.Isolated, Conn: n.describeLeafConn()}
-		state.Conn.SomeSubs = n.someSubs
+		state.Conn.SomeSubs, state.Conn.ListSubs = n.someSubs, n.listSubs
 		list = append(list, state)
 	}
 	return list

@@ -112,6 +112,9 @@ func (m *Monitor) Connz(q url.Values) (*Connz, error) {
 		return nil, err
 	}
 	list := m.source.Conns(o.account, o.open, o.closed)
+	if o.account != "" && o.open {
+		list = append(list, m.leafConns(o.account)...)
+	}
 	answer := &Connz{ID: m.server.ID, Now: now(), Total: len(list), Offset: o.offset, Limit: o.limit}
 	// As in nats-server, Total also counts the connections that are filtered out here.
 	list = slices.DeleteFunc(list, func(c *Conn) bool { return !o.wants(c) })
@@ -135,6 +138,17 @@ func (m *Monitor) Connz(q url.Values) (*Connz, error) {
 	}
 	answer.NumConns = len(answer.Conns)
 	return answer, nil
+}
+
+// leafConns returns the open leaf connections of an account. As in nats-server, the list for one account includes them.
+// Its users cannot see them in any other way.
+func (m *Monitor) leafConns(account string) (conns []*Conn) {
+	for _, l := range m.source.Leaves() {
+		if l.Conn != nil && l.Account == account {
+			conns = append(conns, l.Conn)
+		}
+	}
+	return conns
 }
 
 // globalAccount is the account of clients whose user has no other account.

@@ -1,12 +1,15 @@
 package doctorcmd
 
 import (
+	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"vigil/broker"
 	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
@@ -105,6 +108,39 @@ func TestDoctorUnlistedLeaf(t *testing.T) {
 		"system account": {"up", as("sys", hub), unknown, "published at shop"},
 		"other account":  {"audit", monitor(hub), ok, ""},
 		"both monitored": {"public.up", monitor(hub, leaf), ok, ""},
+	})
+}
+
+func TestDoctorLeafOfBrokers(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	start := func(cfg broker.Config) (*broker.Broker, *nats.Conn) {
+		cfg.Host, cfg.Port = "127.0.0.1", broker.RandomPort
+		b := testenv.MustGet[*broker.Broker](t)(broker.Start(cfg))
+		t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
+		nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL()))
+		t.Cleanup(nc.Close)
+		return b, nc
+	}
+	hub, atHub := start(broker.Config{LeafPort: &broker.LeafPort{Host: "127.0.0.1", Port: broker.RandomPort, DetectionTime: time.Minute}})
+	leaf, atLeaf := start(broker.Config{LeafRemotes: []broker.LeafRemote{{
+		URLs: []string{"nats://" + hub.LeafAddr().String()}, DenyExports: []string{"up"}, DenyImports: []string{"down"}, DetectionTime: time.Minute,
+	}}})
+	up, down := subscribe(t, atHub, "up", "public.up"), subscribe(t, atLeaf, "down", "public.down")
+	testenv.Eventually(t, "messages in both directions", func() bool {
+		testenv.Must(t, atLeaf.Publish("public.up", nil))
+		testenv.Must(t, atHub.Publish("public.down", nil))
+		return up() > 0 && down() > 0
+	})
+	toHub, toLeaf := " -s "+hub.URL(), " -s "+leaf.URL()
+	expectAll(t, map[string]verdict{
+		"only the hub":   {"up", toHub, unknown, "may stop messages"},
+		"only the leaf":  {"down", toLeaf, unknown, "may stop messages"},
+		"stopped up":     {"up", toHub + toLeaf, unknown, "may not reach"},
+		"stopped down":   {"down", toLeaf + toHub, unknown, "may not reach"},
+		"allowed up":     {"public.up", toHub + toLeaf, ok, ""},
+		"allowed down":   {"public.down", toLeaf + toHub, ok, ""},
+		"far subscriber": {"public.down", toHub + toLeaf, ok, ""},
 	})
 }
 
