@@ -118,3 +118,16 @@ func TestMinServers(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedAddressMayBeAnotherServer(t *testing.T) {
+	announced := []string{"192.0.2.1:4222", "192.0.2.2:4222", "192.0.2.3:4222"}
+	for failed, want := range map[string]bool{"": false, "given:4222": false, announced[2]: true} {
+		s := Snapshot{OwnAccountOnly: true, InCluster: true, Tracing: Tracing{
+			Announced: announced, Failures: []TraceFailure{{Address: failed}},
+			Traces: []Trace{{serverID: "1", cluster: "c"}, {serverID: "2", cluster: "c"}},
+		}}
+		if got := s.lacksPeer(); got != want {
+			t.Errorf("%q has failed; a server may be hidden: %v", failed, got)
+		}
+	}
+}

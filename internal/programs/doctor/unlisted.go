@@ -53,7 +53,16 @@ func (s *Snapshot) lacksPeer() bool {
 			found++
 		}
 	}
-	return found < minServers(s.Tracing.Announced)
+	return found < s.Tracing.possibleServers()
+}
+
+// possibleServers returns the number of servers that the announced addresses suggest. An address that has failed may be a
+// second one of a known server, but only a trace there can show that.
+func (t *Tracing) possibleServers() int {
+	if slices.ContainsFunc(t.Failures, func(f TraceFailure) bool { return slices.Contains(t.Announced, f.Address) }) {
+		return len(t.Announced)
+	}
+	return minServers(t.Announced)
 }
 
 // minServers returns the lowest number of servers that can have announced these addresses. A server announces either
