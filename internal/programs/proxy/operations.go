@@ -71,7 +71,7 @@ func (s *session) relayServer() (loss *connection.Loss, discarded int64) {
 	})
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.received.add(messages)
-		// Behind such a backlog, the relay cannot see whether the server has closed a slow consumer.
+		// A client that hangs blocks this relay, which then cannot see the server's close. So this may be the only report.
 		if err != nil && messages.Messages > 0 && time.Since(s.client.Activity.LastHeard()) >= hangTime {
 			s.proxy.status.dropped.add(messages)
 			noteDrop()

@@ -168,7 +168,7 @@ type evidence struct {
 	unconfirmed connection.Tally
 	path        liveness.Path
 	hasPong     bool
-	hasMessages bool // the proxy has sent it any
+	hasMessages bool // the proxy has sent a message to the peer
 }
 
 func (p *peer) evidence() evidence {

@@ -149,7 +149,7 @@ func (st *status) confirmRetry(s *session) (hasGap bool) {
 	return hasGap
 }
 
-// addNew reports a client that has no deaf window. The caller holds mu.
+// addNew reports a client that does not continue an earlier session. The caller holds mu.
 func (st *status) addNew(c *clientState) {
 	if len(st.missing[c.id]) == 0 {
 		c.newSince = c.since
