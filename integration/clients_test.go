@@ -84,14 +84,17 @@ func listen(t *testing.T, h *host, cfg subscriber.Config) *listener {
 // collect subscribes, as a member of queue if that is not empty, and records the numbers that arrive.
 func (l *listener) collect(t *testing.T, pattern, queue string) *numbers {
 	t.Helper()
-	n := &numbers{times: make(map[int]int)}
-	handler := func(m *subscriber.Msg) { n.add(m.Data) }
-	var err error
 	if queue == "" {
-		_, err = l.SubscribeFunc(pattern, handler)
-	} else {
-		_, err = l.SubscribeFunc(pattern, handler, subscriber.Queue(queue))
+		return l.collectWith(t, pattern)
 	}
+	return l.collectWith(t, pattern, subscriber.Queue(queue))
+}
+
+// collectWith subscribes with options, and records the numbers that arrive.
+func (l *listener) collectWith(t *testing.T, pattern string, options ...subscriber.Option) *numbers {
+	t.Helper()
+	n := &numbers{times: make(map[int]int)}
+	_, err := l.SubscribeFunc(pattern, func(m *subscriber.Msg) { n.add(m.Data) }, options...)
 	testenv.Must(t, err)
 	testenv.Must(t, l.Flush(t.Context()))
 	return n

@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"strings"
 	"sync"
@@ -23,7 +24,8 @@ type host struct {
 	mode   fault.Mode
 	site   *fault.Site // nil on loopback
 
-	env []string // more environment variables for the process, such as feedEnv
+	env      []string     // more environment variables for the process, such as feedEnv
+	security lab.Security // "" unless the broker requires TLS and a login
 
 	proc   *fault.Process
 	addr   string // host:port that clients dial
@@ -65,6 +67,18 @@ func newHost(t *testing.T, mode fault.Mode, broker string) *host {
 func newFeedingHost(t *testing.T, mode fault.Mode, broker, subject string) *host {
 	t.Helper()
 	return newHostWith(t, mode, broker, feedEnv+"="+subject)
+}
+
+// newSecuredHost is like newHost, but the broker requires TLS and a login. It also returns the clients' TLS configuration.
+func newSecuredHost(t *testing.T, mode fault.Mode, broker string) (*host, *tls.Config) {
+	t.Helper()
+	security, err := lab.NewSecurity(t.TempDir())
+	testenv.Must(t, err)
+	trust, err := security.ClientTLS()
+	testenv.Must(t, err)
+	h := newHostWith(t, mode, broker, security.Env()...)
+	h.security = security
+	return h, trust
 }
 
 // newHostWith is like newHost, with more environment variables for the broker's process.
@@ -113,7 +127,7 @@ func (h *host) start(t *testing.T) {
 }
 
 // url returns the URL for clients.
-func (h *host) url() string { return "nats://" + h.addr }
+func (h *host) url() string { return h.security.URL(h.addr) }
 
 // vanish makes the host unreachable, without a FIN. From its return on, no packet passes.
 func (h *host) vanish(t *testing.T) (at time.Time) {

@@ -72,7 +72,7 @@ type outbound struct {
 	isOwn       atomic.Bool       // the connection has come into use
 	leftAt      time.Time         // when leaving was set
 	isPaused    bool              // send no messages for now: see prepareGroups
-	isDelayed   bool              // the same, until all servers know that the client has left its queue groups elsewhere
+	isDelayed   bool              // the same, for a fixed time after a reconnect: see firstDelay
 
 	// Owned by the writer. The supervisor reads them after the writer has ended.
 	log          *takeback.Log // the messages that may still be in the kernel; may be nil

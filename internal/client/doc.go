@@ -77,6 +77,7 @@
 //	send_publish           Publish: queues a message, or waits for space
 //	send_flush             Flush, and the other waits for published messages
 //	send_queue *           the messages to send, and which of them the next connection gets
+//	send_delay *           how long a new connection waits before its first message
 //	send_control           SUB, UNSUB, PING and PONG, which are sent before waiting messages
 //	send_writer            writes to the socket
 //	send_pongtracker *     which messages a PONG has confirmed

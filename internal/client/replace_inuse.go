@@ -103,8 +103,8 @@ func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, trie
 	}
 	cl.mu.Lock()
 	cl.describe(o, old.conn, next, &e)
-	if cl.cfg.NoEcho && cl.subs.inGroups > 0 && old.conn.info.Cluster != "" {
-		next.delayPublishing()
+	if delay := cl.firstDelay(old.conn, next); delay > 0 {
+		next.delayPublishing(delay)
 	}
 	cl.mu.Unlock()
 	cl.attach(next, e)
@@ -166,12 +166,10 @@ func (cl *Client) leave(c *conn, loss *connection.Loss, lastSID int64) bool {
 	return true
 }
 
-// delayPublishing delays the first messages on c, after a member of a queue group with NoEcho has left another server. The PONG for
-// the UNSUB speaks only for that server. The new one would still send it the client's own messages, and they would come
-// back, or get lost. mu is held.
-func (c *conn) delayPublishing() {
+// delayPublishing delays the first messages on c. PINGs, PONGs and SUBs are sent as usual. mu is held.
+func (c *conn) delayPublishing(delay time.Duration) {
 	c.out.isDelayed = true
-	time.AfterFunc(liveness.SubscriptionSpread, func() {
+	time.AfterFunc(delay, func() {
 		c.core.mu.Lock()
 		defer c.core.mu.Unlock()
 		c.out.isDelayed = false

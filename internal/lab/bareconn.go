@@ -24,7 +24,7 @@ const maxBareLine = 32 << 10
 // dialBare connects and logs in. It also sends ops, which has operations such as SUB, and waits until they are in effect:
 // until the broker has answered a PING that follows them.
 func dialBare(ctx context.Context, dialer *net.Dialer, security Security, addr, ops string) (*bareConn, error) {
-	tlsConfig, err := security.clientTLS()
+	tlsConfig, err := security.ClientTLS()
 	if err != nil {
 		return nil, err
 	}

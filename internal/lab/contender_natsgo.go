@@ -92,7 +92,7 @@ func joinNATS(name string, p JoinConfig, options ...nats.Option) (Client, error)
 
 // joinNATSWith is joinNATS with another function that subscribes.
 func joinNATSWith(subscribe func(*nats.Conn, nats.MsgHandler) error, name string, p JoinConfig, options ...nats.Option) (Client, error) {
-	tlsConfig, err := p.Security.clientTLS()
+	tlsConfig, err := p.Security.ClientTLS()
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func joinNATSWith(subscribe func(*nats.Conn, nats.MsgHandler) error, name string
 		options = append(options, nats.Secure(tlsConfig))
 	}
 	// All clients connect to the first server, which is the one that fails.
-	nc, err := connectNATS(p.Security.url(p.Addr), append([]nats.Option{nats.Name(name), nats.DontRandomize()}, options...)...)
+	nc, err := connectNATS(p.Security.URL(p.Addr), append([]nats.Option{nats.Name(name), nats.DontRandomize()}, options...)...)
 	if err != nil {
 		return nil, fmt.Errorf("lab: %s: connect: %w", name, err)
 	}

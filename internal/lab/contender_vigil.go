@@ -25,11 +25,11 @@ func vigilContender(name, about string, maxDetection time.Duration, beat heartbe
 				p.reportLoss(e)
 			}
 		}
-		tlsConfig, err := p.Security.clientTLS()
+		tlsConfig, err := p.Security.ClientTLS()
 		if err != nil {
 			return nil, err
 		}
-		c.sub, err = subscriber.Connect(ctx, p.Security.url(p.Addr), subscriber.Config{Name: name, Heartbeat: beat, OnEvent: onEvent, TLS: tlsConfig})
+		c.sub, err = subscriber.Connect(ctx, p.Security.URL(p.Addr), subscriber.Config{Name: name, Heartbeat: beat, OnEvent: onEvent, TLS: tlsConfig})
 		if err != nil {
 			return nil, fmt.Errorf("lab: %s: %w", name, err)
 		}
@@ -38,7 +38,7 @@ func vigilContender(name, about string, maxDetection time.Duration, beat heartbe
 			err = c.sub.Flush(ctx)
 		}
 		if err == nil && p.Publishes {
-			c.pub, err = publisher.Connect(ctx, p.Security.url(p.Addr), publisher.Config{
+			c.pub, err = publisher.Connect(ctx, p.Security.URL(p.Addr), publisher.Config{
 				Name: name, Heartbeat: beat, TLS: tlsConfig, OnEvent: p.reportLoss,
 			})
 		}

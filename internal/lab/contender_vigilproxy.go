@@ -66,7 +66,7 @@ func RunVigilProxy(addrs string, stdout, stderr io.Writer) error {
 	fault.ExitWithParent()
 	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	tlsConfig, err := SecurityFromEnv().clientTLS()
+	tlsConfig, err := SecurityFromEnv().ClientTLS()
 	if err != nil {
 		return err
 	}

@@ -68,8 +68,8 @@ func (p Security) Env() []string {
 
 func (p Security) file(name string) string { return filepath.Join(string(p), name) }
 
-// url turns server addresses into URLs for clients. In addrs and in the result, commas separate the servers.
-func (p Security) url(addrs string) string {
+// URL turns server addresses into URLs for clients. In addrs and in the result, commas separate the servers.
+func (p Security) URL(addrs string) string {
 	prefix := "nats://"
 	if p != "" {
 		prefix = "tls://" + loginUser + ":" + loginPassword + "@"
@@ -77,8 +77,8 @@ func (p Security) url(addrs string) string {
 	return prefix + strings.ReplaceAll(addrs, ",", ","+prefix)
 }
 
-// clientTLS returns the TLS configuration of clients, or nil if the broker does not require TLS.
-func (p Security) clientTLS() (*tls.Config, error) {
+// ClientTLS returns the TLS configuration of clients, or nil if the broker does not require TLS.
+func (p Security) ClientTLS() (*tls.Config, error) {
 	if p == "" {
 		return nil, nil
 	}

@@ -59,10 +59,10 @@ const (
 	// DefaultBase is the usual Backoff.Base. It is short, since after most losses a client can reconnect at once.
 	DefaultBase = 50 * time.Millisecond
 
-	// maxWaitAtFirst is the limit of the waits for a server that may be back at any moment. A refused connection costs
+	// MaxWaitAtFirst is the limit of the waits for a server that may be back at any moment. A refused connection costs
 	// both ends only about 50 µs. While attempts fail, the limit grows slowly, and reaches maxWaitLater after 12
 	// minutes.
-	maxWaitAtFirst = 500 * time.Millisecond
+	MaxWaitAtFirst = 500 * time.Millisecond
 	maxWaitLater   = 2 * time.Second
 )
 
@@ -86,7 +86,7 @@ func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *
 	case Rejected: // the limit grows from 2 s to 10 s within 8 minutes
 		return random(b.limit(min(maxWaitLater+since/60, maximum), 2*since), rng)
 	case NoAnswer, NotListening, NoInfo:
-		maximum = min(maxWaitAtFirst+since/500, maximum)
+		maximum = min(MaxWaitAtFirst+since/500, maximum)
 	}
 	return upperHalf(b.limit(maximum, 2*since), rng) // an immediate attempt would fail, too
 }
