@@ -203,7 +203,7 @@ func setDropping(t *testing.T, conn net.Conn, drop bool) {
 }
 
 func TestLeafInNetworkCut(t *testing.T) {
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	// begin returns after the leaf node has reported the loss. conn is the hub's end of the connection.
 	begin := func(t *testing.T, fields string, wait time.Duration, otherURLs ...string) (b *broker.Broker, log *leafLog, conn net.Conn) {
 		t.Parallel()

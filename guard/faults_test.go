@@ -60,7 +60,7 @@ func flood(nc *nats.Conn, size int) (stop func()) {
 // its reader needs, too. The test runs with and without the kernel's TCP data.
 func TestServerVanishesWhilePublishing(t *testing.T) {
 	t.Parallel()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	for name, options := range map[string][]nats.Option{"with TCP_INFO": nil, "without": {nats.SetCustomDialer(blind{})}} {
 		for size, messages := range map[int]string{128: "small", 512 << 10: "large"} {
 			t.Run(name+", "+messages, func(t *testing.T) {
@@ -165,7 +165,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 	})
 	t.Run("held by the guard", func(t *testing.T) {
 		t.Parallel()
-		testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+		testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 		vanishAfterReconnect(t, brokertest.Config{DropPackets: true}, func(b *brokertest.Broker, nc *nats.Conn, r *record) {
 			b.Crash(t)
 			r.awaitNow(connection.EventRetrying)
@@ -432,7 +432,7 @@ func TestClosedWithoutConnection(t *testing.T) {
 // In a cluster, the next server is available at once.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	brokers := natstest.StartCluster(t, 3, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 	nc, r := connectWith(t, brokers[0].URL(), guard.Config{PausedWait: patience})
 	if _, err := nc.SubscribeSync("orders"); err != nil {

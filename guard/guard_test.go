@@ -40,7 +40,7 @@ func checkLoss(t *testing.T, r *record) {
 // handlers get the cause, and the subscriptions are restored.
 func TestServerVanishes(t *testing.T) {
 	t.Parallel()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	for name, start := range brokers {
 		for activity, messages := range map[string]int{"idle": 0, "receiving": 100} {
 			t.Run(name+", "+activity, func(t *testing.T) {

@@ -207,7 +207,7 @@ func TestPausedServerOfCluster(t *testing.T) {
 // publishes meanwhile are delivered once and in order.
 func TestForgottenConnection(t *testing.T) {
 	t.Parallel()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 	nc, r := connectQuick(t, b.URL(), nats.Name("shop"))
 	other := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL()))

@@ -2,7 +2,6 @@ package monitoring
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/subscriber"
@@ -48,7 +48,7 @@ var situations = []situation{
 	{name: "hang", kinds: "guard subscriber proxy " + redundant, inCluster: true, fired: "ProgramHangs", run: func(t *testing.T, p *program) { hang(t, p, long) }},
 
 	{name: "power loss", kinds: all, fired: "BrokerVanished", inCluster: true, isSilent: true,
-		config: natstest.Config{Config: brokertest.Config{DropPackets: runtime.GOOS == "linux"}},
+		config: natstest.Config{Config: brokertest.Config{DropPackets: faultproxy.CheckDropPackets() == nil}},
 		run: func(t *testing.T, p *program) {
 			p.servers[0].Crash(t)
 			p.keep(long, "client_reconnects", connected)

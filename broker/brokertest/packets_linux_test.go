@@ -37,7 +37,7 @@ func unacknowledged(t *testing.T, c *rawClient) (n uint32) {
 // A crashed host acknowledges nothing, and does not answer dials.
 func TestCrashWithDroppedPackets(t *testing.T) {
 	t.Parallel()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	b := brokertest.Start(t, brokertest.Config{DropPackets: true})
 	c := join(t, b, "a")
 	b.Crash(t)
@@ -70,7 +70,7 @@ func TestCrashWithDroppedPackets(t *testing.T) {
 
 func TestBlackHoleWithDroppedPackets(t *testing.T) {
 	t.Parallel()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	b := brokertest.Start(t, brokertest.Config{DropPackets: true})
 	c := join(t, b, "a")
 	b.Client("a").BlackHole(t, brokertest.ToBroker)

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -28,9 +29,7 @@ func (l *silentNetwork) Dial(network, address string) (net.Conn, error) {
 // losePower stops the client and its kernel. It skips the test where that is not possible.
 func (l *silentNetwork) losePower(t *testing.T) {
 	l.cut.Store(true)
-	if err := dropPackets(l.conn); err != nil {
-		t.Skip("cannot drop packets:", err)
-	}
+	testenv.NeedPrivilege(t, dropPackets(l.conn))
 }
 
 type silentConn struct {

@@ -14,7 +14,7 @@ import (
 // silent makes an address that does not answer SYNs, like a host that is down: a socket filter drops all packets.
 func silent(t *testing.T, at netip.AddrPort) {
 	t.Helper()
-	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	lc := net.ListenConfig{}
 	lc.SetMultipathTCP(false) // its sockets do not support filters
 	l, err := lc.Listen(t.Context(), "tcp", at.String())

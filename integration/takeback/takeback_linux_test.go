@@ -49,9 +49,7 @@ type scene struct {
 }
 
 func newScene(t *testing.T, client string) *scene {
-	if err := faultproxy.CheckDropPackets(); err != nil {
-		t.Skipf("UNSUPPORTED: %v", err)
-	}
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	s, secure := &scene{t: t}, &tls.Config{RootCAs: x509.NewCertPool()}
 	for i := range s.servers {
 		var cfg natstest.Config

@@ -1,10 +1,10 @@
-// Command slowtests lists the tests that do more with VIGIL_TEST=all than in a quick run, so that CI need not run the
-// others twice. Each line has a package and a test.
+// Command slowtests lists the tests that do more with VIGIL_TEST=all, or as root, than in an ordinary user's quick run. So
+// CI need not run the others twice. Each line has a package and a test.
 //
 //	go run -C tools ./slowtests
 //
-// A test is listed if it uses testenv.All, NeedAll or Pick, directly or through other declarations in its directory.
-// Only names are compared, so the list can have too many tests. TestMain is ignored: it only prepares for slow tests.
+// A test is listed if it uses one of the selectors, directly or through other declarations in its directory. Only names
+// are compared, so the list can have too many tests. TestMain is ignored: it only prepares for slow tests.
 package main
 
 import (
@@ -21,8 +21,8 @@ import (
 	"strings"
 )
 
-// selectors has the functions whose result depends on VIGIL_TEST=all.
-var selectors = []string{"testenv.All", "testenv.NeedAll", "testenv.Pick"}
+// selectors has the functions whose result depends on VIGIL_TEST=all, or on a privilege.
+var selectors = []string{"testenv.All", "testenv.NeedAll", "testenv.Pick", "testenv.NeedPrivilege", "faultproxy.CheckDropPackets"}
 
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
 

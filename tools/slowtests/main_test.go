@@ -24,8 +24,9 @@ func TestSlowTests(t *testing.T) {
 		func TestLong()     { testenv.NeedLong(t) }
 		func TestSubtest()  { t.Run("", func() { testenv.NeedAll(t) }) }
 		func TestIndirect() { newRig().repeat() }
+		func TestRoot()     { testenv.NeedPrivilege(t, err) }
 		func FuzzSeeds()    { testenv.All() }`)
-	if want := []string{"FuzzSeeds", "TestIndirect", "TestSubtest"}; err != nil || !slices.Equal(got, want) {
+	if want := []string{"FuzzSeeds", "TestIndirect", "TestRoot", "TestSubtest"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }

@@ -63,9 +63,7 @@ func (l *link) setCut(c *net.TCPConn, isCut bool) {
 	}
 	raw, _ := c.SyscallConn()
 	_ = raw.Control(func(fd uintptr) { // Stop may have closed it
-		if err := unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &filter}); err != nil {
-			l.t.Skipf("UNSUPPORTED: no packet filters: %v", err)
-		}
+		testenv.NeedPrivilege(l.t, unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &filter}))
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -103,7 +103,7 @@ func TestFullServerIsNotReadyUntilTheClientGivesUp(t *testing.T) {
 func TestHealthFollowsAClient(t *testing.T) {
 	t.Parallel()
 	var cfg natstest.Config
-	cfg.DropPackets = runtime.GOOS == "linux"
+	cfg.DropPackets = faultproxy.CheckDropPackets() == nil
 	b := natstest.Start(t, cfg)
 	p := start(t, Config{Servers: b.URL(), Heartbeat: heartbeat.Within(time.Second)}) // TCP needs time to send a PING again
 	p.awaitReady(t, http.StatusOK, "")                                                // before the first client

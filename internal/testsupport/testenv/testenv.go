@@ -77,18 +77,29 @@ func NeedAlone(t testing.TB) {
 	}
 }
 
-// hostsEnv is an environment variable. If it is set, NeedHosts fails tests in place of skipping them.
-const hostsEnv = "VIGIL_REQUIRE_NAMESPACES"
-
 // NeedHosts is for tests that simulate hosts with network namespaces. reason is the error if this machine
 // cannot do this, or nil. After an error, NeedHosts skips the test. If VIGIL_REQUIRE_NAMESPACES is set, as in
 // CI, the test fails.
 func NeedHosts(t testing.TB, reason error) {
 	t.Helper()
+	need(t, "VIGIL_REQUIRE_NAMESPACES", reason)
+}
+
+// NeedPrivilege is for tests that an ordinary user may be unable to run: current kernels allow packet filters on TCP sockets
+// only with CAP_NET_ADMIN, for example. reason is the error of the refused call, or nil. After an error, NeedPrivilege skips
+// the test. CI runs these tests again as root, with VIGIL_REQUIRE_PRIVILEGES. Then the test fails.
+func NeedPrivilege(t testing.TB, reason error) {
+	t.Helper()
+	need(t, "VIGIL_REQUIRE_PRIVILEGES", reason)
+}
+
+// need skips the test if reason is not nil, or fails it if the environment variable requireEnv is set.
+func need(t testing.TB, requireEnv string, reason error) {
+	t.Helper()
 	switch {
 	case reason == nil:
-	case os.Getenv(hostsEnv) != "":
-		t.Fatalf("%s is set, but: %v", hostsEnv, reason)
+	case os.Getenv(requireEnv) != "":
+		t.Fatalf("%s is set, but: %v", requireEnv, reason)
 	default:
 		t.Skipf("UNSUPPORTED: %v", reason)
 	}
