@@ -102,7 +102,7 @@ func TestClientIsStarved(t *testing.T) {
 		client, told := startClient(t, h)
 		starved, err := client.Starve(0.02)
 		if unsupported, ok := errors.AsType[*fault.UnsupportedError](err); ok {
-			t.Skipf("UNSUPPORTED: %v", unsupported)
+			testenv.NeedPrivilege(t, unsupported)
 		}
 		testenv.Must(t, err)
 		sleep(t, length)

@@ -47,7 +47,9 @@ func (i Incident) About(reason error) string {
 // WriteResults writes a table for each broker, and below them sentences that compare Vigil's subscriber with nats.go.
 func WriteResults(w io.Writer, results []Result) {
 	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
-	fmt.Fprint(w, "The rows with two servers need a cluster, and Vigil's broker has none.\n\n")
+	fmt.Fprint(w, "The rows with two servers need a cluster, and Vigil's broker has none.\n")
+	report.WriteText(w, clusterNote, 80, "")
+	fmt.Fprintln(w)
 	report.WriteText(w, summary(results), 80, "")
 	fmt.Fprintln(w)
 	report.WriteText(w, windowSummary(results), 80, "")
@@ -56,6 +58,10 @@ func WriteResults(w io.Writer, results []Result) {
 		report.WriteText(w, proxyNote, 80, "")
 	}
 }
+
+// clusterNote explains why the row "Vigil" differs in the two tables.
+const clusterNote = "In a cluster, Vigil's subscriber also subscribes at a second server as soon as a PONG is 0.3 s late, " +
+	"so it misses about 70 messages, whereas with Vigil's broker it misses all of the 1.8 s until the detection, about 360."
 
 // proxyNote follows the results that were measured with the proxy.
 const proxyNote = "These results were measured with a proxy. Its kernel acknowledges data for the dead server, so TCP keep-alive " +

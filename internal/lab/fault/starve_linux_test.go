@@ -58,7 +58,7 @@ func starveOrSkip(t *testing.T, p *Process, share float64) *Starvation {
 	t.Helper()
 	s, err := p.Starve(share)
 	if errors.Is(err, errors.ErrUnsupported) {
-		t.Skip("SKIP starvation: ", err)
+		testenv.NeedPrivilege(t, err)
 	}
 	do(t, err)
 	t.Cleanup(func() { do(t, s.End()) })
