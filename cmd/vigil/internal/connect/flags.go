@@ -129,6 +129,7 @@ type Connector struct {
 	inboxPrefix string                 // "" is _INBOX
 	Name        string                 // shown in the broker's monitoring; "" is the command's name
 	OnEvent     func(subscriber.Event) // prints an event; nil prints none
+	Confirmed   bool                   // publisher.Config.Confirmed
 
 	noSecondLine, ignoreAnnounced bool // only for subscribers
 }
@@ -203,7 +204,8 @@ func (c Connector) SubscriberAt(ctx context.Context, name string, server client.
 func (c Connector) Publisher(ctx context.Context, name string) (p *publisher.Publisher, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(publisher.Event)) error {
 		p, err = publisher.Connect(ctx, c.url, publisher.Config{Name: cmp.Or(c.Name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
-			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout})
+			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
+			Confirmed: c.Confirmed})
 		return err
 	})
 	return p, err

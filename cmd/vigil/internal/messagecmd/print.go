@@ -23,51 +23,53 @@ import (
 	"vigil/subscriber"
 )
 
-// printer writes messages to standard output. Several subscriptions can use it at once. vigil req uses
-// only its method line.
+// printer writes messages to standard output. vigil req uses only its method line.
 type printer struct {
 	// Fixed after construction.
-	flags     *subFlags
-	idleTimer *time.Timer // stops the command after --wait; nil without it
-	terminal  bool        // escape control characters
+	flags    *subFlags
+	terminal bool // escape control characters
+
+	// Owned by the goroutine that calls print.
+	printed int // number of messages
+	files   int // --dump writes 1.json, 2.json, ...: the latest number
 
 	mu sync.Mutex
 
-	// Guarded by mu.
-	out     *bufio.Writer
-	printed int     // number of messages
-	files   int     // --dump writes 1.json, 2.json, ...: the latest number
-	report  *report // nil without --report-subjects
+	// Guarded by mu: showReports has a goroutine of its own.
+	out    *bufio.Writer
+	report *report // nil without --report-subjects
 }
 
-// print writes a message. If idle is true, no other message is queued. print then flushes the output, so
-// that a program that reads it gets the message at once. print returns errEnough after the last message
-// of --count.
-func (p *printer) print(ctx context.Context, m *subscriber.Msg, idle bool) error {
+// errEnough is returned by print after the last message of --count. It is not a failure.
+var errEnough = errors.New("enough messages")
+
+// print writes a message. It may stay in the buffer until the next flush.
+func (p *printer) print(ctx context.Context, m *subscriber.Msg) error {
 	f := p.flags
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if f.count > 0 && p.printed == f.count { // another subscription printed the last one
-		return errEnough
-	}
-	p.printed++
-	if p.idleTimer != nil {
-		p.idleTimer.Reset(f.wait)
-	}
 	if f.translate != "" && p.report == nil && !f.subjectsOnly {
-		m = f.translated(ctx, m)
+		var err error
+		if m, err = f.translated(ctx, m); err != nil {
+			return err
+		}
 	}
 	if err := p.write(m); err != nil {
 		return err
 	}
-	enough := p.printed == f.count
-	if enough || idle {
-		if err := p.out.Flush(); err != nil {
-			return fmt.Errorf("write a message: %w", err)
-		}
-	}
-	if enough {
+	p.printed++
+	if p.printed == f.count {
 		return errEnough
+	}
+	return nil
+}
+
+// flush writes the buffered output, so that a program that reads it gets the messages at once.
+func (p *printer) flush() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.out.Flush(); err != nil {
+		return fmt.Errorf("write a message: %w", err)
 	}
 	return nil
 }
@@ -160,8 +162,8 @@ func (p *printer) dump(m *subscriber.Msg) error {
 }
 
 // translated returns m with the output of the --translate command as its payload. If the command
-// fails, it prints the error and returns m.
-func (f *subFlags) translated(ctx context.Context, m *subscriber.Msg) *subscriber.Msg {
+// fails, it prints the error and returns m. It returns an error only if the end of ctx has stopped the command.
+func (f *subFlags) translated(ctx context.Context, m *subscriber.Msg) (*subscriber.Msg, error) {
 	var errOutput bytes.Buffer
 	stderr := io.Writer(os.Stderr)
 	if f.JSON { // our standard error has only JSON, so the command's text is printed as a note
@@ -171,11 +173,14 @@ func (f *subFlags) translated(ctx context.Context, m *subscriber.Msg) *subscribe
 	if errOutput.Len() > 0 {
 		f.PrintNote(time.Now(), "--translate: "+strings.TrimSpace(errOutput.String()))
 	}
+	if err != nil && ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
 	if err != nil {
 		f.PrintNote(time.Now(), fmt.Sprintf("--translate: printing a message on %s unchanged: %v", m.Subject, err))
-		return m
+		return m, nil
 	}
 	changed := *m
 	changed.Data = data
-	return &changed
+	return &changed, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 
@@ -42,10 +43,11 @@ func TestPrinter(t *testing.T) {
 		var out strings.Builder
 		p := printer{flags: &tc.flags, out: bufio.NewWriter(&out), terminal: tc.terminal}
 		for _, m := range messages {
-			if err := p.print(t.Context(), m, true); err != nil {
+			if err := p.print(t.Context(), m); err != nil {
 				t.Errorf("%s: %v", tc.why, err)
 			}
 		}
+		testenv.Must(t, p.flush())
 		if out.String() != tc.want {
 			t.Errorf("%s:\n%q, want\n%q", tc.why, out.String(), tc.want)
 		}
@@ -53,9 +55,10 @@ func TestPrinter(t *testing.T) {
 	// On a terminal, JSON stays valid and contains no control characters.
 	var out strings.Builder
 	p := printer{flags: &subFlags{Flags: connect.Flags{JSON: true}}, out: bufio.NewWriter(&out), terminal: true}
-	if err := p.print(t.Context(), &subscriber.Msg{Subject: "a", Data: []byte("\x1b\u009b\x7f\u202e")}, true); err != nil {
+	if err := p.print(t.Context(), &subscriber.Msg{Subject: "a", Data: []byte("\x1b\u009b\x7f\u202e")}); err != nil {
 		t.Fatal(err)
 	}
+	testenv.Must(t, p.flush())
 	var r output.Record
 	if err := json.Unmarshal([]byte(out.String()), &r); err != nil || *r.Data != "\x1b\u009b\x7f\u202e" || strings.ContainsAny(out.String(), "\x1b\u009b\x7f\u202e") {
 		t.Errorf("%q: %v", out.String(), err)
@@ -70,7 +73,7 @@ func TestDump(t *testing.T) {
 	}
 	p := printer{flags: &subFlags{dump: dir}, out: bufio.NewWriter(&strings.Builder{})}
 	for _, data := range []string{"x", "y"} {
-		if err := p.print(t.Context(), &subscriber.Msg{Subject: "a", Data: []byte(data)}, true); err != nil {
+		if err := p.print(t.Context(), &subscriber.Msg{Subject: "a", Data: []byte(data)}); err != nil {
 			t.Fatal(err)
 		}
 	}

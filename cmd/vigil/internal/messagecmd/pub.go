@@ -155,9 +155,10 @@ func (f *sourceFlags) sendAll(ctx context.Context, next func(*publisher.Msg) err
 type pubFlags struct {
 	connect.Flags
 	sourceFlags
-	reply   string
-	timeout time.Duration
-	quiet   bool
+	reply     string
+	timeout   time.Duration
+	confirmed bool
+	quiet     bool
 }
 
 // Pub returns the command vigil pub.
@@ -179,13 +180,20 @@ These placeholders are replaced in SUBJECT, DATA and headers, as in the nats too
   {{Random 5 9}}    5 to 9 random letters and digits
 
 While disconnected, the command keeps messages in a bounded buffer, and sends them
-after it has reconnected. It exits when the broker has confirmed the last message;
-the status is 1 if the user is not allowed to publish one of them.`,
+after it has reconnected. While the buffer is full, it reads no more input.
+
+The status is 0 only if the broker has confirmed every message. It is 1 if a message
+was refused or dropped, or was unconfirmed when a connection was lost.
+
+With --confirmed, the command sends such unconfirmed messages again, in order. Each
+message has a Nats-Msg-Id header, by which 'vigil sub --drop-repeats' drops a second
+copy. A broker that crashes can still lose messages that it has confirmed and not yet
+delivered.`,
 		Example: `  vigil pub orders.new hello
   vigil pub orders.new < order.json
   vigil pub orders.new hello -H 'Trace-Id: {{ID}}' --reply orders.answers
   vigil pub 'ticks.{{Count}}' 'tick {{Count}}' --every 100ms --count 0
-  tail -f log | vigil pub logs -`,
+  tail -f log | vigil pub logs - --confirmed`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return connect.ExplainPermission(f.run(cmd, args[0], args[1:]))
@@ -195,7 +203,8 @@ the status is 1 if the user is not allowed to publish one of them.`,
 	f.sourceFlags.register(cmd, "publish the message")
 	flags := cmd.Flags()
 	flags.StringVar(&f.reply, "reply", "", "reply `subject` of the messages")
-	flags.Var(cli.Time(&f.timeout, 0), "timeout", "how long to wait at the end for the broker's confirmation; 0 is no limit")
+	flags.Var(cli.Time(&f.timeout, 0), "timeout", "how long to wait for the broker's confirmation, at the end or with a full buffer; 0 is no limit")
+	flags.BoolVar(&f.confirmed, "confirmed", false, "after a lost connection, send unconfirmed messages again")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report how much was published")
 	return cmd
 }
@@ -218,6 +227,7 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 	if err != nil {
 		return err
 	}
+	conn.Confirmed = f.confirmed
 	ctx, cancel := conn.CancelOnRefusal(ctx)
 	defer cancel(nil)
 	pub, err := conn.Publisher(ctx, "vigil pub")
@@ -235,13 +245,14 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 	return nil
 }
 
-// publish publishes all messages and waits until the broker has processed them.
+// publish publishes all messages. It returns nil only if the broker has confirmed each of them.
 func (f *pubFlags) publish(ctx context.Context, pub *publisher.Publisher, next func(*publisher.Msg) error) (sent publishedCount, err error) {
 	bar := newProgress(f.Console, f.count)
 	defer bar.end()
+	out := delivery{pub: pub, timeout: f.timeout, resends: f.confirmed, note: f.PrintNote}
 	m := publisher.Msg{Reply: f.reply}
 	err = f.sendAll(ctx, next, &m, func() error {
-		err := pub.PublishMsg(ctx, &m)
+		err := out.send(ctx, &m)
 		if err == nil {
 			sent.messages++
 			sent.bytes += len(m.Data)
@@ -252,12 +263,7 @@ func (f *pubFlags) publish(ctx context.Context, pub *publisher.Publisher, next f
 	if err != nil {
 		return sent, err
 	}
-	ctx, cancel := withTimeout(ctx, f.timeout)
-	defer cancel()
-	if err := pub.Flush(ctx); err != nil {
-		return sent, fmt.Errorf("wait for the broker to confirm: %w", err)
-	}
-	return sent, nil
+	return sent, out.finish(ctx)
 }
 
 // publishedCount is the number of published messages and bytes.
@@ -293,12 +299,4 @@ func repeat(read func() ([]byte, error), count int) func() ([]byte, error) {
 		n++
 		return data, nil
 	}
-}
-
-// withTimeout is context.WithTimeout, except that 0 is no timeout.
-func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if d == 0 {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeout(ctx, d)
 }

@@ -2,12 +2,13 @@ package messagecmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,24 +16,52 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/programs/cli"
 	"vigil/internal/subject"
+	"vigil/internal/units"
 	"vigil/subscriber"
 )
 
 // subFlags are the flags of vigil sub.
 type subFlags struct {
 	connect.Flags
-	queue string
-	count int
-	wait  time.Duration
-	raw   bool
-	times bool // --timestamp
-
-	redundant bool
+	subscription subscriptionFlags
+	count        int
+	wait         time.Duration
+	raw          bool
+	times        bool // --timestamp
 
 	headers, subjectsOnly bool
 	translate, dump       string
 	report                bool // --report-subjects
 	top                   int  // --report-top
+}
+
+// subscriptionFlags are the flags of vigil sub that set the options of its subscriptions.
+type subscriptionFlags struct {
+	queue       string
+	redundant   bool
+	dropRepeats bool
+}
+
+// --drop-repeats remembers rememberedIDs message IDs. vigil pub --confirmed repeats at most 8 MiB, which is about 100,000
+// of the smallest messages. The IDs do not expire, because the repeats arrive after an outage of any length.
+const (
+	rememberedIDs               = 250_000
+	idLifetime    time.Duration = math.MaxInt64
+)
+
+// options returns the options for each subscription.
+func (f subscriptionFlags) options() []subscriber.Option {
+	var options []subscriber.Option
+	if f.queue != "" {
+		options = append(options, subscriber.Queue(f.queue))
+	}
+	if f.redundant {
+		options = append(options, subscriber.Redundant())
+	}
+	if f.dropRepeats {
+		options = append(options, subscriber.DropRepeats(rememberedIDs, idLifetime))
+	}
+	return options
 }
 
 // Sub returns the command vigil sub.
@@ -68,13 +97,20 @@ cluster, the command reports that once and receives as usual.
 Without --redundant, the command subscribes at a second server only when messages were
 flowing and the first one is 300 ms late with an answer. --no-second-line turns that off.
 
+--drop-repeats prints a message only once if it arrives again with the same Nats-Msg-Id
+header, as from 'vigil pub --confirmed'. It remembers the last 250,000 IDs of each SUBJECT.
+
 With --json, a message is an object with type, time, subject, reply, header, status
 and data, or base64 in place of data if the payload is not UTF-8. Empty fields are
 left out. An event has type, time, event, server and text and, if they apply, cause,
 deaf_from, deaf_to, publishers_at_risk, queue_groups_at_risk, dropped, unconfirmed,
 attempt, subject and error.
 
-With --wait and --count, exit status 3 means that too few messages arrived in time.`,
+--wait counts only the time in which the command has nothing to print, also during an
+outage. When that time is over, the exit status is 3 if the broker does not answer, or
+if fewer than --count messages have arrived. It is 1 if messages were dropped because
+the output was too slow. At every exit, the command reports the number of messages that
+had arrived and were not printed.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
   vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
@@ -89,8 +125,9 @@ With --wait and --count, exit status 3 means that too few messages arrived in ti
 	f.Register(cmd)
 	f.RegisterJSON(cmd)
 	flags := cmd.Flags()
-	flags.StringVarP(&f.queue, "queue", "q", "", "join this queue `group`: each message goes to one member")
-	flags.BoolVar(&f.redundant, "redundant", false, "subscribe at two servers of a cluster, and miss no message if one of them fails")
+	flags.StringVarP(&f.subscription.queue, "queue", "q", "", "join this queue `group`: each message goes to one member")
+	flags.BoolVar(&f.subscription.redundant, "redundant", false, "subscribe at two servers of a cluster, and miss no message if one of them fails")
+	flags.BoolVar(&f.subscription.dropRepeats, "drop-repeats", false, "drop a message whose Nats-Msg-Id header is that of an earlier one")
 	f.RegisterNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many messages; 0 is no limit")
 	flags.Var(cli.Time(&f.wait, 0), "wait", "exit after this time without a message; 0 is no limit")
@@ -118,9 +155,9 @@ func (f *subFlags) check(patterns []string) error {
 		}
 	}
 	switch {
-	case strings.ContainsAny(f.queue, " \t\r\n"):
-		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
-	case f.redundant && f.queue != "":
+	case strings.ContainsAny(f.subscription.queue, " \t\r\n"):
+		return cli.Usagef("--queue %q: want a name without spaces", f.subscription.queue)
+	case f.subscription.redundant && f.subscription.queue != "":
 		return cli.Usagef("--redundant and --queue exclude each other: %s", noCopyInQueueGroup)
 	case f.count < 0:
 		return cli.Usagef("--count %d: want 0 or more", f.count)
@@ -166,73 +203,70 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	if err != nil {
 		return err
 	}
+	return f.receive(ctx, sub, patterns, &printer{flags: f, out: bufio.NewWriter(os.Stdout), terminal: cli.Terminal(os.Stdout)})
+}
+
+// receive subscribes, and prints messages until it has printed --count messages, none has arrived for --wait, or ctx is
+// done. It closes sub.
+func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patterns []string, p *printer) error {
 	defer sub.Close()
-	var subs []*subscriber.Subscription
+	in := feed{out: p, wait: f.wait}
 	for _, pattern := range patterns {
-		s, err := f.subscribe(sub, pattern)
+		s, err := sub.Subscribe(pattern, f.subscription.options()...)
 		if err != nil {
 			return err
 		}
-		subs = append(subs, s)
+		in.subs = append(in.subs, s)
 	}
-	return f.print(ctx, subs)
-}
-
-// subscribe subscribes to one subject, with the option for --queue or --redundant.
-func (f *subFlags) subscribe(sub *subscriber.Subscriber, pattern string) (*subscriber.Subscription, error) {
-	switch {
-	case f.queue != "":
-		return sub.Subscribe(pattern, subscriber.Queue(f.queue))
-	case f.redundant:
-		return sub.Subscribe(pattern, subscriber.Redundant())
-	}
-	return sub.Subscribe(pattern)
-}
-
-// These errors end print. They are not failures, except errIdle if fewer than --count messages arrived.
-var (
-	errEnough = errors.New("enough messages")
-	errIdle   = errors.New("no message within --wait")
-)
-
-// print prints messages until it has printed --count messages, no message has arrived for --wait, or ctx
-// is done. Each subscription has its own goroutine.
-func (f *subFlags) print(ctx context.Context, subs []*subscriber.Subscription) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	p := printer{flags: f, out: bufio.NewWriter(os.Stdout), terminal: cli.Terminal(os.Stdout)}
 	if f.report {
 		p.report = &report{top: f.top, subjects: make(map[string]*traffic)}
 		defer p.showReports()() // starts now; prints the last report at the end
 	}
-	if f.wait > 0 {
-		p.idleTimer = time.AfterFunc(f.wait, func() { cancel(errIdle) })
-		defer p.idleTimer.Stop()
+	err := in.run(ctx)
+	flushErr := p.flush()
+	status := sub.Status()
+	left := closeAndCount(sub, p.printed)
+	if left.unprinted > 0 {
+		f.PrintNote(time.Now(), "not printed: "+units.Count(left.unprinted, "message")+" that had arrived")
 	}
-	var loops sync.WaitGroup
-	for _, s := range subs {
-		// Ends when ctx is done; print waits for it below.
-		loops.Go(func() {
-			for m, err := range s.Messages(ctx) {
-				if err == nil {
-					err = p.print(ctx, m, s.Pending() == 0)
-				}
-				if err != nil {
-					cancel(err) // only the first call has an effect
-					return
-				}
-			}
-		})
+	if left.dropped > 0 {
+		f.PrintNote(time.Now(), "dropped: "+units.Count(left.dropped, "message")+" that did not fit into the queue")
 	}
-	loops.Wait()
-	err := context.Cause(ctx)
 	switch {
 	case errors.Is(err, errEnough):
-		return nil
-	case errors.Is(err, errIdle) && f.count == 0:
-		return nil
+		return flushErr
 	case errors.Is(err, errIdle):
-		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d messages, then no other within %v (--wait)", p.printed, f.count, f.wait)}
+		return cmp.Or(flushErr, f.resultOfWait(status, p.printed, left.dropped))
 	}
 	return err
+}
+
+// discarded counts the messages that have arrived, and that vigil sub does not print.
+type discarded struct {
+	unprinted int64 // were queued at the end
+	dropped   int64 // because a queue was full
+}
+
+// closeAndCount closes sub, of whose messages the command has printed this many.
+func closeAndCount(sub *subscriber.Subscriber, printed int) discarded {
+	queued, hasQueued := errors.AsType[*subscriber.UnhandledError](sub.Close())
+	stats := sub.Stats()
+	left := discarded{unprinted: stats.Delivered - int64(printed), dropped: stats.Dropped}
+	if hasQueued {
+		left.unprinted += int64(queued.Messages)
+	}
+	return left
+}
+
+// resultOfWait returns the command's error after no message has arrived for --wait, nil for success.
+func (f *subFlags) resultOfWait(status subscriber.Status, printed int, dropped int64) error {
+	switch {
+	case status.State == subscriber.StateReconnecting:
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no message within %v (--wait), and no connection to the broker: %w", f.wait, status.Loss)}
+	case f.count > 0:
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d messages, then no other within %v (--wait)", printed, f.count, f.wait)}
+	case dropped > 0:
+		return errors.New("the output is incomplete: messages arrived faster than they could be printed")
+	}
+	return nil
 }

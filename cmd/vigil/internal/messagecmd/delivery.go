@@ -1,0 +1,80 @@
+package messagecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"vigil/internal/units"
+	"vigil/publisher"
+)
+
+// delivery takes the messages of vigil pub to the broker, also through outages.
+type delivery struct {
+	pub     *publisher.Publisher
+	timeout time.Duration // for each wait for the broker; 0 is no limit
+	resends bool          // pub has Config.Confirmed
+	note    func(at time.Time, text string)
+}
+
+// send publishes m. If the reconnect buffer is full, it waits for the next connection.
+func (d delivery) send(ctx context.Context, m *publisher.Msg) error {
+	for {
+		err := d.pub.PublishMsg(ctx, m)
+		if !errors.Is(err, publisher.ErrAwayBufferFull) {
+			return err
+		}
+		d.note(time.Now(), "the buffer is full: waiting for the broker")
+		err = d.flush(ctx)
+		if err != nil && !isInterrupted(err) { // finish reports the messages of a lost connection
+			return fmt.Errorf("wait for the broker with a full buffer: %w", err)
+		}
+	}
+}
+
+// finish waits for the confirmation of the last message. It returns an error if any message may be lost.
+func (d delivery) finish(ctx context.Context) error {
+	if err := d.flush(ctx); err != nil {
+		return fmt.Errorf("wait for the broker to confirm: %w", err)
+	}
+	return lossOf(d.pub.Stats())
+}
+
+// flush is Publisher.Flush with the timeout. If messages are sent again, it also waits through lost connections.
+func (d delivery) flush(ctx context.Context) error {
+	ctx, cancel := withTimeout(ctx, d.timeout)
+	defer cancel()
+	for {
+		err := d.pub.Flush(ctx)
+		if !d.resends || !isInterrupted(err) {
+			return err
+		}
+	}
+}
+
+func isInterrupted(err error) bool {
+	_, ok := errors.AsType[*publisher.InterruptedError](err)
+	return ok
+}
+
+// lossOf returns an error with the number of messages that were dropped or may be lost, nil if there are none. Flush
+// does not report the messages of earlier connections.
+func lossOf(stats publisher.ConnectionStats) error {
+	var dropped, unconfirmed error
+	if n := stats.Dropped.Messages; n > 0 {
+		dropped = fmt.Errorf("dropped %s that the broker does not accept", units.Count(n, "message"))
+	}
+	if n := stats.Unconfirmed.Messages; n > 0 {
+		unconfirmed = fmt.Errorf("%s may be lost: the connection ended without a confirmation; --confirmed sends such messages again", units.Count(n, "message"))
+	}
+	return errors.Join(dropped, unconfirmed)
+}
+
+// withTimeout is context.WithTimeout, except that 0 is no timeout.
+func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if d == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, d)
+}
