@@ -295,7 +295,7 @@ func latest(a, b time.Time) time.Time {
 // PONG, calls of Publish, and clients that connect or disconnect. queued is true if a connection has queued
 // data that no fault holds back.
 func (p *Proxy) lastActivityLocked() (last time.Time, queued bool) {
-	last = p.lastPublish
+	last = p.messages.lastPublish
 	for _, r := range p.recordsLocked() {
 		last = latest(last, latest(latest(r.opened, r.clientClosed), latest(r.ended, r.lastMessage)))
 	}

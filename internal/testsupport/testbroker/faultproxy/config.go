@@ -2,6 +2,7 @@ package faultproxy
 
 import (
 	"errors"
+	"fmt"
 	"net"
 )
 
@@ -13,6 +14,8 @@ type Config struct {
 	// InMemory is for tests with testing/synctest, which cannot use sockets. The proxy opens none,
 	// and clients connect only with Proxy.InProcessConn.
 	InMemory bool
+	// Port is the port for clients, on 127.0.0.1. 0 is any free one.
+	Port uint16
 	// Serve passes a client to the broker b, and returns at once: it does not wait until the client
 	// disconnects. If Serve is nil, the proxy calls b.InProcessConn for each client.
 	Serve func(b Backend, client *ClientConn) error
@@ -25,6 +28,9 @@ type Config struct {
 	// Linux.
 	DropPackets bool
 }
+
+// loopback returns the address of a port on 127.0.0.1.
+func loopback(port uint16) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // Login is a user and password, or a token.
 type Login struct{ User, Password, Token string }

@@ -373,6 +373,7 @@ func (p *Proxy) LameDuck() error {
 	}
 	p.refusing, p.lameDuck = true, true
 	p.updateListenerLocked()
+	p.notifyLocked()
 	backend := p.backend
 	// This goroutine ends when the broker has stopped. Restart and Close stop it, and Close waits.
 	p.wg.Go(backend.LameDuck)

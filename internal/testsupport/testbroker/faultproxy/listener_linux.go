@@ -36,31 +36,42 @@ type tcpListener struct {
 	closed   bool
 }
 
-func listenTCP() (*tcpListener, error) {
-	// Keep-alive is off: the NATS protocol has PINGs, so it would only add packets. MPTCP is off,
-	// because packet filters do not work on its sockets.
-	lc := net.ListenConfig{KeepAlive: -1}
-	lc.SetMultipathTCP(false)
+// listenTCP listens on a port of 127.0.0.1. Port 0 is any free one.
+func listenTCP(port uint16) (*tcpListener, error) {
+	if port != 0 {
+		return listenAt(loopback(port))
+	}
 	var err error
 	for range bindTries {
 		// Find a free port, then listen on it by its number. If the kernel chooses the port of a
 		// socket, it frees the port when the socket stops listening, and refuse would lose it.
-		var free, l net.Listener
-		if free, err = lc.Listen(context.Background(), "tcp4", "127.0.0.1:0"); err != nil {
+		var free, t *tcpListener
+		if free, err = listenAt(loopback(0)); err != nil {
 			return nil, err
 		}
-		address := free.Addr().String()
-		_ = free.Close()
-		if l, err = lc.Listen(context.Background(), "tcp4", address); err == nil {
-			t := &tcpListener{l: l.(*net.TCPListener)}
-			t.cond.L = &t.mu
-			if t.raw, err = t.l.SyscallConn(); err != nil {
-				return nil, errors.Join(err, l.Close())
-			}
+		_ = free.close()
+		if t, err = listenAt(free.addr().String()); err == nil {
 			return t, nil
 		}
 	}
 	return nil, err
+}
+
+func listenAt(address string) (*tcpListener, error) {
+	// Keep-alive is off: the NATS protocol has PINGs, so it would only add packets. MPTCP is off,
+	// because packet filters do not work on its sockets.
+	lc := net.ListenConfig{KeepAlive: -1}
+	lc.SetMultipathTCP(false)
+	l, err := lc.Listen(context.Background(), "tcp4", address)
+	if err != nil {
+		return nil, err
+	}
+	t := &tcpListener{l: l.(*net.TCPListener)}
+	t.cond.L = &t.mu
+	if t.raw, err = t.l.SyscallConn(); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return t, nil
 }
 
 func (t *tcpListener) addr() net.Addr { return t.l.Addr() }

@@ -26,10 +26,11 @@ type tcpListener struct {
 	closed bool
 }
 
-func listenTCP() (*tcpListener, error) {
+// listenTCP listens on a port of 127.0.0.1. Port 0 is any free one.
+func listenTCP(port uint16) (*tcpListener, error) {
 	t := &tcpListener{}
 	t.cond.L = &t.mu
-	l, err := listen("127.0.0.1:0")
+	l, err := listen(loopback(port))
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ package faultproxy
 
 import (
 	"slices"
+	"time"
 
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -20,7 +21,8 @@ type messages struct {
 	// bySum has the numbers of the messages that were sent to no client yet. The key is the message's
 	// checksum; messages with the same subject and payload share one.
 	bySum       map[uint64][]int
-	initialized bool // the other fields are initialized, by the first add
+	initialized bool      // the other fields are initialized, by the first add
+	lastPublish time.Time // when the last Publish returned
 }
 
 type message struct {

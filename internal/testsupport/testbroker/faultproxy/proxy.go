@@ -28,7 +28,7 @@ const (
 )
 
 // Proxy runs a broker, and forwards the data between the broker and its clients. Its methods may be
-// called concurrently, except Restart and Close, which need one caller at a time.
+// called concurrently.
 type Proxy struct {
 	// Fixed after Start.
 	cfg         Config
@@ -39,6 +39,7 @@ type Proxy struct {
 	addr        net.Addr
 	wg          sync.WaitGroup // accept loops, connections, and calls of Backend.LameDuck
 	publisher   publisher      // has its own lock
+	restarting  chanLock       // held during Restart and Close, so that only one broker runs
 
 	mu           sync.Mutex // guards the fields below, and every conn and record
 	backend      Backend    // the running broker; nil while it is down
@@ -58,7 +59,6 @@ type Proxy struct {
 	changed      chan struct{}       // closed and replaced after each change, to wake waiting goroutines
 	timeline     timeline
 	messages     messages       // sent with Publish
-	lastPublish  time.Time      // time of the last Publish
 	lastFault    *affectedConns // the last fault that affected a client, or nil
 	reported     bool           // a method has returned a WaitError, which contains the timeline
 }
@@ -74,13 +74,14 @@ func Start(cfg Config) (*Proxy, error) {
 		changed:      make(chan struct{}),
 
 		memClients: make(map[string]net.Conn),
-		publisher:  publisher{lock: make(chan struct{}, 1)},
+		publisher:  publisher{lock: newChanLock()},
+		restarting: newChanLock(),
 	}
 	address := memoryAddress
 	if !cfg.InMemory {
-		tcp, err := listenTCP()
+		tcp, err := listenTCP(cfg.Port)
 		if err != nil {
-			return nil, fmt.Errorf("listen: %w", err)
+			return nil, err
 		}
 		p.tcp, address = tcp, tcp.addr().String()
 	}
@@ -129,6 +130,14 @@ func (p *Proxy) Backend() Backend {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.backend
+}
+
+// Running reports whether the broker runs. It returns false after Crash, Kill and LameDuck, until Restart.
+// The channel is closed when the answer may have changed.
+func (p *Proxy) Running() (running bool, changed <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.backend != nil && !p.lameDuck, p.changed
 }
 
 // URL returns the URL for clients: tls:// with TLS, nats:// without. With Config.InMemory there is no
@@ -210,6 +219,8 @@ func (p *Proxy) remove(c *conn) {
 // faults of the whole broker end; faults of single clients stay active. Old connections are reset, as by
 // a host that has rebooted.
 func (p *Proxy) Restart() error {
+	p.restarting.lock()
+	defer p.restarting.unlock()
 	p.mu.Lock()
 	running, closed := p.backend != nil, p.closed
 	p.mu.Unlock()
@@ -247,6 +258,8 @@ func (p *Proxy) Restart() error {
 
 // Close stops the broker, closes all connections and waits until all goroutines have ended.
 func (p *Proxy) Close() error {
+	p.restarting.lock()
+	defer p.restarting.unlock()
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()

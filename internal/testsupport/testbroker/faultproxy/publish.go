@@ -17,10 +17,7 @@ type SubjectError = subject.Error
 // publisher is the client with which Publish connects to the broker. Its connection does not go through
 // the proxy, so faults do not affect it.
 type publisher struct {
-	// lock guards the fields below. A goroutine sends to the channel to take the lock, and receives from
-	// it to release the lock. It is not a mutex, because the fake clock of testing/synctest stops while a
-	// goroutine waits for a mutex.
-	lock    chan struct{}
+	lock    chanLock  // guards the fields below
 	conn    net.Conn  // nil if not connected
 	backend Backend   // the broker at the other end of conn
 	used    time.Time // when conn was last used
@@ -40,7 +37,7 @@ func (p *Proxy) Publish(ctx context.Context, subj string, data []byte) (id int, 
 	}
 	select {
 	case p.publisher.lock <- struct{}{}:
-		defer func() { <-p.publisher.lock }()
+		defer p.publisher.lock.unlock()
 	case <-ctx.Done():
 		return 0, fmt.Errorf("publish: %w", ctx.Err())
 	}
@@ -58,7 +55,7 @@ func (p *Proxy) Publish(ctx context.Context, subj string, data []byte) (id int, 
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lastPublish = time.Now()
+	p.messages.lastPublish = time.Now()
 	return id, nil
 }
 
