@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -196,6 +197,7 @@ func TestTestBrokerFails(t *testing.T) {
 		"--control 0.0.0.0:0":     "use a loopback address, or allow it with --allow_remote_control",
 		"--control example.com:0": "use a loopback address",
 		"--control nowhere":       "want host:port",
+		"--port 65536":            "want 1 to 65535",
 		"--max_pending 5":         "--max_pending 5: want at least --max_payload",
 	} {
 		if out := runProgram(t, 2, append([]string{"test-broker"}, strings.Fields(args)...)...); !strings.Contains(out, want) || strings.Count(out, "\n") != 1 {
@@ -213,5 +215,58 @@ func TestTestBrokerRefusesEmptyLogin(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "is empty") {
 			t.Errorf("%q: %v, printed %q", args, err, out)
 		}
+	}
+}
+
+func TestTestBrokerByHand(t *testing.T) {
+	t.Parallel()
+	cmd := exec.Command(os.Args[0], "test-broker", "--by_hand", "--port", "0")
+	cmd.Env = append(os.Environ(), programEnv+"=1")
+	keyboard := testenv.MustGet[io.WriteCloser](t)(cmd.StdinPipe())
+	urls := bufio.NewReader(testenv.MustGet[io.ReadCloser](t)(cmd.StdoutPipe()))
+	prompts := bufio.NewReader(testenv.MustGet[io.ReadCloser](t)(cmd.StderrPipe()))
+	testenv.Must(t, cmd.Start())
+	defer func() { // standard input is still open
+		testenv.Must(t, cmd.Process.Signal(stopSignals[0]))
+		testenv.Must(t, cmd.Wait())
+	}()
+	nextLine := func(from *bufio.Reader, prefix string) string {
+		t.Helper()
+		line, err := from.ReadString('\n')
+		if !strings.HasPrefix(line, prefix) {
+			t.Fatalf("printed %q, %v, want %q", line, err, prefix)
+		}
+		return strings.TrimSpace(line)
+	}
+	enter := func(wantPrompt string) {
+		t.Helper()
+		_, err := io.WriteString(keyboard, "\n")
+		testenv.Must(t, err)
+		nextLine(prompts, wantPrompt)
+	}
+	broker := nextLine(urls, "nats://127.0.0.1:")
+	control := nextLine(urls, "http://127.0.0.1:")
+	nextLine(prompts, "The broker runs.")
+	nc, err := natsserver.Connect(broker, nats.ReconnectWait(10*time.Millisecond), nats.MaxReconnects(-1))
+	testenv.Must(t, err)
+	defer nc.Close()
+
+	enter("The broker has crashed")
+	if _, timeline := ask(t, http.MethodGet, control+"/v1/timeline", ""); !strings.Contains(timeline, "has not noticed") {
+		t.Errorf("the client has lost its connection:\n%s", timeline)
+	}
+	enter("The broker runs.")
+	if status, text := ask(t, http.MethodPost, control+"/v1/await/reconnect", `{"within": "60s"}`); status != http.StatusOK {
+		t.Error(text)
+	}
+}
+
+func TestTestBrokerNamesAPortInUse(t *testing.T) {
+	t.Parallel()
+	broker, _ := runTestBroker(t)
+	port := strings.TrimPrefix(broker, "nats://127.0.0.1:")
+	out := runProgram(t, 1, "test-broker", "--by_hand", "--port", port)
+	if !strings.Contains(out, "127.0.0.1:"+port) || !strings.Contains(out, "choose another port with --port") {
+		t.Errorf("printed %q", out)
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"sync"
+	"syscall"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
@@ -24,6 +26,8 @@ import (
 type testBroker struct {
 	controlAddr string // where the control listens
 	allowRemote bool   // controlAddr may be reachable from other machines
+	port        int    // for clients
+	byHand      bool   // Enter crashes and restarts the broker
 	login       faultproxy.Login
 	tls         bool
 	dropPackets bool // after a crash, the kernel drops the packets of clients
@@ -35,11 +39,15 @@ func BrokerForTests() *cobra.Command {
 	var b testBroker
 	cmd := &cobra.Command{
 		Use:   "test-broker",
-		Short: "Start a broker for tests; HTTP requests make it crash or fail in other ways",
+		Short: "Start a broker for tests; Enter or HTTP requests make it crash or fail",
 		Long: `Start a broker for tests. The test can make it crash, or fail in other ways, by
 HTTP requests. It listens on free ports of 127.0.0.1 and prints two lines: the URL
 that clients connect to, and the URL of the control, which takes the test's
 requests. SIGINT and SIGTERM stop it.
+
+With --by_hand, the broker listens on port 4222, where clients look for it by
+default. Enter crashes it without a FIN, as if its machine had lost power. The next
+Enter restarts it. The control works as well.
 
 The control describes its requests in /openapi.json. It has no login, so it
 listens only on loopback addresses unless --allow_remote_control is given.
@@ -49,7 +57,8 @@ test restarts the broker.
 
 So that tests need not wait, --lame_duck_grace_period is 0 and
 --lame_duck_duration 1s if you do not set them.`,
-		Example: `  vigil test-broker
+		Example: `  vigil test-broker --by_hand
+  vigil test-broker
   vigil test-broker --control 127.0.0.1:8333
   curl -d '{"subject": "orders.>", "count": 1}' 127.0.0.1:8333/v1/await/subscribers
   curl -d '' 127.0.0.1:8333/v1/crash
@@ -60,6 +69,8 @@ So that tests need not wait, --lame_duck_grace_period is 0 and
 		RunE: func(cmd *cobra.Command, _ []string) error { return b.run(cmd) },
 	}
 	flags := cmd.Flags()
+	flags.BoolVar(&b.byHand, "by_hand", false, "let Enter crash the broker without a FIN, and restart it")
+	flags.IntVar(&b.port, "port", 0, "port for clients, on 127.0.0.1; 0 or -1 is any free one (default: any free one, or 4222 with --by_hand)")
 	flags.StringVar(&b.controlAddr, "control", "127.0.0.1:0", "`host:port` on which the control listens; port 0 is any free one")
 	flags.BoolVar(&b.allowRemote, "allow_remote_control", false, "allow --control addresses that other machines can reach")
 	flags.StringVar(&b.login.User, "user", "", "require this user name from clients")
@@ -80,6 +91,10 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 			return cli.Usagef("--%s is empty, so that clients could log in without it; is an environment variable not set? To require no login, leave out the flag", name)
 		}
 	}
+	port, err := b.clientPort(cmd.Flags().Changed("port"))
+	if err != nil {
+		return err
+	}
 	l, err := b.listen(cmd.Context())
 	if err != nil {
 		return err
@@ -88,6 +103,7 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 	cfg := faultproxy.Config{
 		StartBroker: func(addr net.Addr) (faultproxy.Backend, error) { return embedded.Start(b.broker, b.login, addr) },
 		Serve:       embedded.Serve,
+		Port:        port,
 		Login:       b.login,
 		DropPackets: b.dropPackets,
 		TLS:         b.tls,
@@ -103,10 +119,7 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 	}
 	proxy, err := faultproxy.Start(cfg)
 	if err != nil {
-		if wrong, ok := errors.AsType[*broker.ConfigError](err); ok {
-			err = asUsageError(wrong)
-		}
-		return errors.Join(err, l.Close())
+		return errors.Join(explainStartError(err), l.Close())
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "%s\nhttp://%s\n", proxy.URL(), l.Addr())
 	ctx, cancel := context.WithCancel(cmd.Context())
@@ -117,10 +130,37 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 		err = control.New(proxy, ca).Serve(ctx, l)
 		cancel()
 	})
+	if b.byHand {
+		crashByHand(ctx, proxy, cmd.InOrStdin(), cmd.ErrOrStderr())
+	}
 	<-ctx.Done()
 	closeErr := proxy.Close() // also ends requests that are still waiting
 	serving.Wait()
 	return errors.Join(err, closeErr)
+}
+
+// clientPort returns the port for clients, or 0 for any free one. hasFlag is set if --port was given.
+func (b *testBroker) clientPort(hasFlag bool) (uint16, error) {
+	switch {
+	case b.byHand && !hasFlag:
+		return broker.DefaultPort, nil
+	case b.port == broker.RandomPort: // as in vigil broker
+		return 0, nil
+	case b.port < 0 || b.port > math.MaxUint16:
+		return 0, cli.Usagef("--port %d: want 1 to 65535, or 0 for any free port", b.port)
+	}
+	return uint16(b.port), nil
+}
+
+// explainStartError adds to an error of faultproxy.Start what the user can do about it.
+func explainStartError(err error) error {
+	if wrong, ok := errors.AsType[*broker.ConfigError](err); ok {
+		return asUsageError(wrong)
+	}
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("test-broker: %w; is another broker running? stop it, or choose another port with --port", err)
+	}
+	return err
 }
 
 // listen opens the listener for the control.
