@@ -277,6 +277,9 @@ func (p *Proxy) Close() error {
 	if backend != nil {
 		backend.Stop()
 	}
+	p.publisher.lock.lock()
+	p.publisher.close()
+	p.publisher.lock.unlock()
 	p.wg.Wait()
 	return err
 }

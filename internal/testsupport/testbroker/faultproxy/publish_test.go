@@ -14,6 +14,7 @@ type endingConn struct {
 }
 
 func (endingConn) Write(b []byte) (int, error)  { return len(b), nil }
+func (endingConn) Close() error                 { return nil }
 func (c endingConn) Read(b []byte) (int, error) { c.end(); return 0, net.ErrClosed }
 
 type endingBackend struct {
