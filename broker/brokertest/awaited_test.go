@@ -92,7 +92,9 @@ func TestEachConnectionIsAwaited(t *testing.T) {
 			if line := wantNamed(t, "a", back); !strings.Contains(line, "not subscribed to orders.new in queue group w") {
 				t.Errorf("the missing queue group is not named: %s", line)
 			}
-			forgetful.subscribe("orders.new w")
+			forgetful.subscribe("orders.new w") // the broker ignores it, because the sid is in use
+			wantNamed(t, "a", back)
+			forgetful.say("SUB orders.new w 2\r\n")
 			back(t)
 		},
 		"the broker flaps": func(t *testing.T, b *brokertest.Broker, back func(testing.TB, ...brokertest.Bound)) {

@@ -75,7 +75,7 @@ func (p *Proxy) missingLocked(a *affectedConns, name string) (missing, free []lo
 	for c := range p.conns {
 		connected := c.state == stateOpen && c.rec.gotPong && c.rec.clientClosed.IsZero()
 		if connected && !c.rec.doomed && c.worksLocked() {
-			working = append(working, newLostConn(c.rec))
+			working = append(working, newReplacement(c.rec))
 		}
 	}
 	sortByID(working)

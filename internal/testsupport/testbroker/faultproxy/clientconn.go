@@ -55,20 +55,31 @@ func (v *ClientConn) Within(decrypted net.Conn) net.Conn {
 // decryptedConn is the decrypted stream of a ClientConn. It passes a copy of the data to the taps.
 type decryptedConn struct {
 	net.Conn
-	client  *ClientConn
-	pending []operation // operations that the broker has read but not processed; used only by Read
+	client *ClientConn
+
+	// Used only by Read.
+	pending []operation // operations that the broker has read but not processed
+	unread  []byte      // the rest of their data, which the added PINGs have made too long for one read
 }
 
 // Read reads the client's data. The broker calls it again when it has processed the data of the last read.
 // So the operations in that data count as delivered now.
-func (w *decryptedConn) Read(p []byte) (int, error) {
+func (w *decryptedConn) Read(p []byte) (n int, err error) {
+	if len(w.unread) > 0 {
+		n = copy(p, w.unread)
+		w.unread = w.unread[n:]
+		return n, nil
+	}
 	c := w.client.conn
 	if len(w.pending) > 0 {
 		c.recordDelivered(ToBroker, w.pending)
 	}
-	n, err := w.Conn.Read(p)
+	n, err = w.Conn.Read(p)
 	w.pending = c.toTap.feed(p[:n])
 	c.recordSending(ToBroker, w.pending)
+	data := addPings(p[:n], w.pending)
+	n = copy(p, data)
+	w.unread = data[n:]
 	return n, err
 }
 
@@ -76,10 +87,19 @@ func (w *decryptedConn) Read(p []byte) (int, error) {
 // write. It splits longer data into records of sizes that the caller cannot know.
 const oneRecord = 1024
 
-// Write writes data for the client. A client can decrypt only complete TLS records. So an operation counts
+// Write writes data for the client.
+func (w *decryptedConn) Write(p []byte) (int, error) {
+	written, err := w.writeRecords(w.client.conn.takeAnswers(p))
+	if err != nil {
+		return min(written, len(p)), err
+	}
+	return len(p), nil
+}
+
+// writeRecords encrypts and writes p. A client can decrypt only complete TLS records. So an operation counts
 // as delivered when the proxy has forwarded the whole record in which it ends: see takeEncrypted. To know
-// that record, Write encrypts the ends of operations in pieces of at most oneRecord bytes.
-func (w *decryptedConn) Write(p []byte) (written int, err error) {
+// that record, writeRecords encrypts the ends of operations in pieces of at most oneRecord bytes.
+func (w *decryptedConn) writeRecords(p []byte) (written int, err error) {
 	for start := 0; start < len(p); start += oneRecord {
 		end := min(start+oneRecord, len(p))
 		ops := w.client.conn.fromTap.feed(p[start:end])

@@ -46,6 +46,7 @@ type conn struct {
 	// forwards in its direction. With TLS, it is used only by the goroutine that reads or writes the
 	// decrypted stream.
 	toTap, fromTap tap
+	pongs          pongFilter // used only by the goroutine that gets the broker's data first
 
 	// Guarded by proxy.mu.
 	cond                 sync.Cond // state, the queues or the active faults changed
@@ -66,12 +67,13 @@ func newConn(p *Proxy, raw net.Conn, id int) *conn {
 		proxy: p, client: raw,
 		rec: &record{
 			id: id, clientID: uint64(id), remote: raw.RemoteAddr().String(), opened: time.Now(),
-			subs: make(map[string]string), limits: make(map[string]int64), received: make(map[string]int64),
+			subs: make(map[string]*subscription), inboxes: p.inboxes,
 		},
 		writerDone: make(chan struct{}),
 		readerDone: make(chan struct{}),
 		toTap:      newTap(wire.FromClient),
 		fromTap:    newTap(wire.FromBroker),
+		pongs:      pongFilter{tap: newTap(wire.FromBroker)},
 	}
 	c.cond.L = &p.mu
 	return c

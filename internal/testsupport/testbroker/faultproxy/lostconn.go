@@ -64,8 +64,14 @@ type lostConn struct {
 	incomplete bool
 }
 
+// newLostConn returns the state of a connection when a fault begins.
 func newLostConn(r *record) lostConn {
-	return lostConn{record: r, idle: !r.used}.withSubs(r.subscriptions())
+	return lostConn{record: r, idle: !r.used}.withSubs(r.subscriptions((*subscription).mayBeInEffect))
+}
+
+// newReplacement returns the present state of a connection that may replace a lost one.
+func newReplacement(r *record) lostConn {
+	return lostConn{record: r, idle: !r.used}.withSubs(r.subscriptions((*subscription).inEffect))
 }
 
 // withSubs returns a copy of l with the subscriptions subs.

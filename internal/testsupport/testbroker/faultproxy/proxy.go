@@ -58,6 +58,7 @@ type Proxy struct {
 	handshakes   int                 // how many connections were sent their first PONG
 	changed      chan struct{}       // closed and replaced after each change, to wake waiting goroutines
 	timeline     timeline
+	inboxes      inboxPrefixes
 	messages     messages       // sent with Publish
 	lastFault    *affectedConns // the last fault that affected a client, or nil
 	reported     bool           // a method has returned a WaitError, which contains the timeline
@@ -73,6 +74,7 @@ func Start(cfg Config) (*Proxy, error) {
 		conns:        make(map[*conn]struct{}),
 		changed:      make(chan struct{}),
 
+		inboxes:    make(inboxPrefixes),
 		memClients: make(map[string]net.Conn),
 		publisher:  publisher{lock: newChanLock()},
 		restarting: newChanLock(),

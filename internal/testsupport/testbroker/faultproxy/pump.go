@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"vigil/internal/wire"
@@ -38,17 +39,41 @@ func (c *conn) queue(d Direction) *dataQueue {
 // readLoop reads the data of one direction from src into its queue, until the end of the stream.
 func (c *conn) readLoop(d Direction, src net.Conn) {
 	buf := make([]byte, maxRead)
+	hasAnswers := d == FromBroker // and they are not encrypted
 	for {
 		space := c.awaitSpace(d)
 		if space == 0 {
 			return
 		}
 		n, err := src.Read(buf[:min(space, len(buf))])
-		c.received(d, buf[:n], err)
+		data := buf[:n]
+		if hasAnswers && n > 0 && c.proxy.cfg.TLS && c.pongs.tap.atStart() && isTLS(data) {
+			hasAnswers = false // from now on, decryptedConn calls takeAnswers
+		}
+		if hasAnswers {
+			data = c.takeAnswers(data)
+		}
+		c.received(d, data, err)
 		if err != nil {
 			return
 		}
 	}
+}
+
+// takeAnswers records the broker's answers to SUBs. It returns data without the PONGs for added PINGs.
+func (c *conn) takeAnswers(data []byte) []byte {
+	ops := c.pongs.tap.feed(data)
+	isAdded := make([]bool, len(ops))
+	c.proxy.mu.Lock()
+	defer c.proxy.mu.Unlock()
+	now := time.Now()
+	for i := range ops {
+		isAdded[i] = c.rec.afterAnswer(now, &ops[i])
+	}
+	if slices.Contains(isAdded, true) {
+		c.proxy.notifyLocked()
+	}
+	return c.pongs.remove(data, ops, isAdded)
 }
 
 // awaitSpace waits until the queue has space, and returns how many bytes may be read. 0 means that
@@ -161,7 +186,7 @@ func (c *conn) forward(d Direction, dst net.Conn, t *tap, data []byte) bool {
 		ops = t.feed(data)
 	}
 	delivered := c.recordSending(d, ops)
-	_, err := dst.Write(data)
+	_, err := dst.Write(addPings(data, ops))
 	if err == nil && d == ToBroker && hasSubOrConnect(ops) {
 		// Wait until the broker has processed the data. dst is a pipe, so an empty write returns when the
 		// broker reads again.

@@ -1,6 +1,7 @@
 package faultproxy
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -29,6 +30,7 @@ type record struct {
 	opened time.Time // when the proxy accepted the connection
 
 	clientID        uint64 // client_id in its INFO, or id if INFO has none
+	hasServerID     bool   // INFO has a server_id. A test double without one may not answer PINGs.
 	hasConnect      bool   // CONNECT was received
 	name            string // name in CONNECT
 	isVigil         bool   // the client is Vigil's: CONNECT has the field mutual_ms, which others do not send
@@ -47,10 +49,9 @@ type record struct {
 	redialed     time.Time // when the client made another connection, and kept this stale one open; zero if it has not
 	ended        time.Time // when the connection was closed; zero if it is open
 
-	subs   map[string]string // active subscriptions by sid: "subject", or "subject queuegroup"
-	limits map[string]int64  // by sid, after how many messages the subscription ends; UNSUB sets it
-	// received is how many messages each active subscription has received, by sid.
-	received map[string]int64
+	subs    map[string]*subscription // by sid
+	pings   pingQueue
+	inboxes inboxPrefixes // shared by all connections
 
 	head, tail []line // the transcript: the first and the last operations
 	omitted    int    // number of lines that were dropped between head and tail
@@ -73,62 +74,76 @@ func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
 	}
 	switch op.kind {
 	case wire.Info:
-		if info, err := wire.ParseInfo([]byte(op.arg)); err == nil && info.ClientID != 0 {
-			r.clientID = info.ClientID
+		if info, err := wire.ParseInfo([]byte(op.arg)); err == nil {
+			r.clientID = cmp.Or(info.ClientID, r.clientID)
+			r.hasServerID = r.hasServerID || info.ServerID != ""
 		}
 	case wire.Connect:
 		connect := wire.DefaultConnect()
 		if connect.Merge([]byte(op.arg)) == nil {
 			r.hasConnect, r.name, r.isVigil = true, connect.Name, connect.ReportSilenceAfter > 0
 		}
-	case wire.Sub, wire.Pub, wire.HPub:
+	case wire.Sub:
 		r.used = true
+		op.sub = &subscription{subject: op.subject, queue: op.queue}
+		op.isChecked = r.hasServerID
+		if op.isChecked {
+			r.pings = append(r.pings, op.sub)
+		} else {
+			op.sub.accepted = now
+		}
+	case wire.Pub, wire.HPub:
+		r.used = true
+		r.inboxes.learn(op.reply)
 	case wire.Ping:
-		if d == ToBroker && r.pingSent.IsZero() {
-			r.pingSent = now
+		if d == ToBroker {
+			r.pings = append(r.pings, nil)
+			r.pingSent = cmp.Or(r.pingSent, now)
 		}
 	case wire.Err:
 		r.stale = r.stale || d == FromBroker && strings.Contains(op.text, "Stale Connection")
 	}
 }
 
+// afterAnswer updates the subscriptions when the broker has written an operation, even if a fault holds
+// it back. It reports whether op is the PONG for a PING that the proxy has added.
+func (r *record) afterAnswer(now time.Time, op *operation) (isAdded bool) {
+	if sid, ok := removedSID(op.arg); ok && op.kind == wire.Err {
+		r.refuse(sid, op.arg)
+	}
+	return r.pings.answer(now, op)
+}
+
+// refuse records that the broker has removed a subscription.
+func (r *record) refuse(sid, reason string) {
+	if sub := r.subs[sid]; sub != nil {
+		sub.refusal = reason
+	}
+}
+
 // afterDelivery updates the record after an operation was delivered: its subscriptions, and the PONG.
 func (r *record) afterDelivery(d Direction, op *operation) {
-	switch op.kind {
-	case wire.Sub:
-		if len(r.subs) < recordSubs {
-			r.subs[op.sid] = strings.TrimSpace(op.subject + " " + op.queue)
+	sub := r.subs[op.sid]
+	switch {
+	case op.kind == wire.Pong && d == FromBroker:
+		r.gotPong = true
+		r.pingSent = time.Time{}
+	case op.kind == wire.Sub:
+		sidIsFree := sub == nil || sub.isRefused() // otherwise the broker ignores the SUB
+		if sidIsFree && len(r.subs) < recordSubs {
+			r.subs[op.sid] = op.sub
 		}
-	case wire.Unsub:
-		if op.max <= 0 { // the subscription ends now; with a positive op.max, it ends after op.max messages
-			r.endSub(op.sid)
-		} else if _, ok := r.subs[op.sid]; ok {
-			r.limits[op.sid] = op.max
-			r.endAtLimit(op.sid)
-		}
-	case wire.Msg, wire.HMsg:
-		if _, ok := r.subs[op.sid]; ok {
-			r.received[op.sid]++
-			r.endAtLimit(op.sid)
-		}
-	case wire.Pong:
-		if d == FromBroker {
-			r.gotPong, r.pingSent = true, time.Time{}
-		}
+	case sub == nil:
+	case op.kind == wire.Unsub && op.max <= 0:
+		delete(r.subs, op.sid)
+	case op.kind == wire.Unsub:
+		sub.limit = op.max
+	case op.kind == wire.Msg || op.kind == wire.HMsg:
+		sub.received++
 	}
-}
-
-// endAtLimit removes a subscription that has received as many messages as an UNSUB allows.
-func (r *record) endAtLimit(sid string) {
-	if limit, ok := r.limits[sid]; ok && r.received[sid] >= limit {
-		r.endSub(sid)
+	if sub != nil && sub.limit > 0 && sub.received >= sub.limit {
+		delete(r.subs, op.sid)
 	}
-}
-
-func (r *record) endSub(sid string) {
-	delete(r.subs, sid)
-	delete(r.limits, sid)
-	delete(r.received, sid)
 }
 
 // addLine adds a line to the transcript. If l repeats the last line, only the count is increased.
@@ -156,7 +171,7 @@ func (r *record) addLine(l line) {
 // countCovering returns how many subscriptions receive all messages to wanted, which may have wildcards.
 func (r *record) countCovering(wanted string) (n int) {
 	for _, sub := range r.subs {
-		if pattern, _, _ := strings.Cut(sub, " "); covers(pattern, wanted) {
+		if sub.inEffect() && covers(sub.subject, wanted) {
 			n++
 		}
 	}
@@ -196,20 +211,33 @@ func coverAll(subs, required []string) bool {
 	})
 }
 
-// subscriptions returns the active subscriptions, sorted. It leaves out inboxes (_INBOX.…), because a
-// client may use other inboxes after a reconnect.
-func (r *record) subscriptions() (all []string) {
+// subscriptions returns the subscriptions for which wanted returns true, sorted. It leaves out inboxes,
+// because a client may use other inboxes after a reconnect.
+func (r *record) subscriptions(wanted func(*subscription) bool) []string {
+	return r.allSubscriptions(func(sub *subscription) bool { return wanted(sub) && !r.inboxes.isInbox(sub.subject) })
+}
+
+// allSubscriptions is like subscriptions, but includes inboxes.
+func (r *record) allSubscriptions(wanted func(*subscription) bool) (all []string) {
 	for _, sub := range r.subs {
-		if !strings.HasPrefix(sub, "_INBOX.") {
-			all = append(all, sub)
+		if wanted(sub) {
+			all = append(all, sub.String())
 		}
 	}
 	slices.Sort(all)
 	return all
 }
 
-// allSubscriptions returns all active subscriptions, sorted.
-func (r *record) allSubscriptions() []string { return slices.Sorted(maps.Values(r.subs)) }
+// refusalText names a refused subscription and the broker's reason, as the end of a sentence. It returns ""
+// if there is none.
+func (r *record) refusalText() string {
+	for _, sid := range slices.Sorted(maps.Keys(r.subs)) {
+		if sub := r.subs[sid]; sub.isRefused() {
+			return clip(fmt.Sprintf(" (the broker has refused %s: %s)", sub.subject, sub.refusal))
+		}
+	}
+	return ""
+}
 
 // isClosed reports whether the connection was closed, from either side.
 func (r *record) isClosed() bool {

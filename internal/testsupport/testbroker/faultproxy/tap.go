@@ -59,6 +59,7 @@ func (t *tap) feed(data []byte) (all []operation) {
 		}
 		buf = buf[n:]
 		if parsed.kind != wire.None {
+			parsed.end = len(data) - len(buf)
 			all = append(all, parsed)
 		}
 	}
@@ -178,12 +179,18 @@ func (m *partialMessage) operation() operation {
 type operation struct {
 	kind wire.Kind
 	text string // for the transcript
+	end  int    // the offset after its last byte, in the data that the tap got last
 
 	subject, sid string
 	queue        string // queue group of SUB
 	max          int64  // max_msgs of UNSUB
 	sum          uint64 // checksum of a message's subject and payload
 	arg          string // argument of INFO, CONNECT and -ERR
+	reply        string // reply subject of a message
+
+	// record.beforeSend sets these fields for a SUB.
+	sub       *subscription
+	isChecked bool // the proxy adds a PING after it
 }
 
 // newOperation copies the parts of op that the proxy needs, and writes its text.
@@ -220,7 +227,8 @@ func newOperation(op *wire.Op) operation {
 			text = append(text, result.sid)
 		}
 		if len(op.Reply) > 0 {
-			text = append(text, string(op.Reply))
+			result.reply = string(op.Reply)
+			text = append(text, result.reply)
 		}
 		text = append(text, string(op.SizeText), quote(payload))
 	default:

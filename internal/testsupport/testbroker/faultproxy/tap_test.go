@@ -51,6 +51,17 @@ func TestTap(t *testing.T) {
 	}
 }
 
+// feedAt feeds the part of a stream that begins at offset. The ends of the result are offsets in the stream.
+func feedAt(t *tap, part string, offset int) []operation {
+	ops := t.feed([]byte(part))
+	for i := range ops {
+		if ops[i].kind != wire.None {
+			ops[i].end += offset
+		}
+	}
+	return ops
+}
+
 // A tap returns the same entries if the data is split anywhere, and never panics.
 func FuzzTap(f *testing.F) {
 	f.Add("CONNECT {\"pass\":\"p\"}\r\nSUB a 1\r\nPUB a 2\r\nhi\r\n", uint8(3))
@@ -63,19 +74,19 @@ func FuzzTap(f *testing.F) {
 			whole, parts := newTap(side), newTap(side)
 			want := whole.feed([]byte(in))
 			at := min(int(cut), len(in))
-			got := append(parts.feed([]byte(in[:at])), parts.feed([]byte(in[at:]))...)
+			got := append(feedAt(&parts, in[:at], 0), feedAt(&parts, in[at:], at)...)
 			if !slices.Equal(got, want) {
 				t.Errorf("cut at %d: got %+v, want %+v", at, got, want)
 			}
 			bytewise := newTap(side)
 			got = nil
 			for i := range len(in) {
-				got = append(got, bytewise.feed([]byte(in[i:i+1]))...)
+				got = append(got, feedAt(&bytewise, in[i:i+1], i)...)
 			}
 			if !slices.Equal(got, want) {
 				t.Errorf("byte by byte: got %+v, want %+v", got, want)
 			}
-			r := &record{subs: map[string]string{}, limits: map[string]int64{}, received: map[string]int64{}}
+			r := &record{subs: map[string]*subscription{}, inboxes: inboxPrefixes{}}
 			for _, e := range whole.feed(nil) {
 				r.beforeSend(time.Time{}, ToBroker, &e)
 				r.afterDelivery(ToBroker, &e)
@@ -145,7 +156,7 @@ func BenchmarkTap(b *testing.B) {
 }
 
 func TestRecordIsBounded(t *testing.T) {
-	r := &record{subs: map[string]string{}, limits: map[string]int64{}, received: map[string]int64{}}
+	r := &record{subs: map[string]*subscription{}}
 	for i := range 1000 {
 		e := operation{kind: wire.Sub, text: fmt.Sprint("SUB ", i)}
 		r.beforeSend(start, ToBroker, &e)
@@ -163,7 +174,7 @@ func TestRecordIsBounded(t *testing.T) {
 }
 
 func TestSubscriptionsOfARecord(t *testing.T) {
-	r := &record{subs: map[string]string{}, limits: map[string]int64{}, received: map[string]int64{}}
+	r := &record{subs: map[string]*subscription{}}
 	feed := func(side wire.Side, text string) {
 		tap := newTap(side)
 		d := ToBroker
@@ -171,6 +182,7 @@ func TestSubscriptionsOfARecord(t *testing.T) {
 			d = FromBroker
 		}
 		for _, e := range tap.feed([]byte(text)) {
+			r.beforeSend(start, d, &e)
 			r.afterDelivery(d, &e)
 		}
 	}
@@ -186,7 +198,7 @@ func TestSubscriptionsOfARecord(t *testing.T) {
 	if got := r.countCovering("a.b"); got != 1 {
 		t.Errorf("%d subscriptions after the last message, want 1", got)
 	}
-	if got := r.subscriptions(); !slices.Equal(got, []string{"a.>"}) {
+	if got := r.subscriptions((*subscription).inEffect); !slices.Equal(got, []string{"a.>"}) {
 		t.Errorf("lasting are %q", got)
 	}
 }

@@ -136,6 +136,11 @@ func (r *record) sinceLastByte(now time.Time) string {
 	return fmt.Sprintf(", %s after its last data", humantime.Seconds(now.Sub(r.lastByte)))
 }
 
+// allSubsText describes the subscriptions, also those to inboxes.
+func (r *record) allSubsText() string {
+	return subsText(r.allSubscriptions((*subscription).mayBeInEffect)) + r.refusalText()
+}
+
 // write writes the events, then the present state of the open connections. At the end it writes the
 // unaware ones: lost connections whose clients have not noticed it yet. formatTime formats the times.
 func (t *timeline) write(b *strings.Builder, now time.Time, formatTime func(time.Time) string, open, unaware []*record) {
@@ -159,9 +164,9 @@ func (t *timeline) write(b *strings.Builder, now time.Time, formatTime func(time
 		if r.lastByte.IsZero() {
 			state = "has sent nothing"
 		}
-		fmt.Fprintf(b, "%s  %-12s  %s; %s\n", formatTime(now), r.title(), state, subsText(r.allSubscriptions()))
+		fmt.Fprintf(b, "%s  %-12s  %s; %s\n", formatTime(now), r.title(), state, r.allSubsText())
 	}
 	for _, r := range unaware {
-		fmt.Fprintf(b, "%s  %-12s  has not noticed; %s\n", formatTime(now), r.title(), subsText(r.allSubscriptions()))
+		fmt.Fprintf(b, "%s  %-12s  has not noticed; %s\n", formatTime(now), r.title(), r.allSubsText())
 	}
 }

@@ -139,7 +139,7 @@ func (r *record) describe() string {
 
 // describeSubscribed names the connection and its subscriptions.
 func (r *record) describeSubscribed() string {
-	return r.describe() + ", " + subsText(r.subscriptions())
+	return r.describe() + ", " + subsText(r.subscriptions((*subscription).inEffect)) + r.refusalText()
 }
 
 // String names the connection and its subscriptions.
@@ -211,7 +211,7 @@ func (l lostConn) reason(free []lostConn) string {
 	}
 	if i := slices.IndexFunc(free, func(w lostConn) bool { return w.name == l.name }); i >= 0 {
 		lacks := slices.DeleteFunc(slices.Clone(l.subs), func(sub string) bool { return coverAll(free[i].subs, []string{sub}) })
-		return fmt.Sprintf("is connected again (connection %d), but not %s", free[i].id, subsText(lacks))
+		return fmt.Sprintf("is connected again (connection %d), but not %s%s", free[i].id, subsText(lacks), free[i].refusalText())
 	}
 	if i := slices.IndexFunc(free, func(w lostConn) bool {
 		return len(l.subs) > 0 && coverAll(w.subs, l.subs)
