@@ -16,7 +16,7 @@ func ExampleSubscribe() {
 
 	nc, err := nats.Connect(urls, nats.MaxReconnects(-1), guard.Option(guard.Config{})) // detects a dead server
 	if err == nil {
-		_, err = guard.Subscribe(nc, "orders.>", handle) // in place of nc.Subscribe: misses nothing
+		_, err = guard.Subscribe(nc, "orders.>", handle) // at two servers of the cluster, so one of them may fail
 	}
 	if err != nil {
 		log.Fatal(err)
