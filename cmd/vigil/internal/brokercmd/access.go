@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-
-	"vigil/broker"
+	"strings"
 )
 
 // describeAccess describes in one line which clients can connect to the broker. The broker logs it at
@@ -29,7 +28,7 @@ func describeAccess(config *brokerConfig) string {
 		return fmt.Sprintf("login required: one of %d users", len(cfg.Users))
 	case needsCertificate:
 		return "every client with a certificate from a CA in ca_file can publish and subscribe"
-	case isLocal(config):
+	case len(publicPorts(config)) == 0:
 		return fmt.Sprintf("no login configured: %s can publish and subscribe", whoCanReach(config))
 	}
 	return fmt.Sprintf("warning: no login configured: %s can publish and subscribe; configure users in a file for -c, or listen on 127.0.0.1", whoCanReach(config))
@@ -37,21 +36,31 @@ func describeAccess(config *brokerConfig) string {
 
 // whoCanReach describes who can open a connection to the broker.
 func whoCanReach(config *brokerConfig) string {
-	if isLocal(config) {
+	ports := publicPorts(config)
+	if len(ports) == 0 {
 		return "every user of this machine"
 	}
-	port := strconv.Itoa(config.WithDefaults().Port)
-	if config.Port == broker.RandomPort {
-		return "everyone who can reach the port"
-	}
-	return "everyone who can reach port " + port
+	return "everyone who can reach " + strings.Join(ports, " or ")
 }
 
-// isLocal reports whether the broker, with its WebSocket listener, listens only on loopback addresses.
-func isLocal(config *brokerConfig) bool {
-	local := func(host string) bool {
-		ip := net.ParseIP(host)
-		return host == "localhost" || ip != nil && ip.IsLoopback()
+// publicPorts describes the ports for clients that are not only on a loopback address, such as "port 4222".
+func publicPorts(config *brokerConfig) []string {
+	var ports []string
+	if cfg := config.WithDefaults(); !isLoopback(cfg.Host) {
+		ports = append(ports, describePort("port", cfg.Port))
 	}
-	return local(config.WithDefaults().Host) && (config.websocket == nil || config.websocket.Host == "" || local(config.websocket.Host))
+	if ws := config.websocket; ws != nil && ws.Host != "" && !isLoopback(ws.Host) {
+		ports = append(ports, describePort("WebSocket port", ws.Port))
+	}
+	return ports
 }
+
+// describePort leaves out the number if the system chooses the port.
+func describePort(name string, port int) string {
+	if port <= 0 {
+		return "the " + name
+	}
+	return name + " " + strconv.Itoa(port)
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }

@@ -56,7 +56,8 @@ func TestDescribeAccess(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                "warning: no login configured: everyone who can reach port 4222 can publish and subscribe; configure users in a file for -c, or listen on 127.0.0.1",
 		"host: localhost": "no login configured: every user of this machine can publish and subscribe",
-		"host: 127.0.0.1\nwebsocket {port: 80, no_tls: true}":                                      "warning: no login configured: everyone who can reach",
+		"host: 127.0.0.1\nwebsocket {port: 80, no_tls: true}":                                      "warning: no login configured: everyone who can reach WebSocket port 80 can",
+		"port: -1\nwebsocket {port: 80, no_tls: true}":                                             "warning: no login configured: everyone who can reach the port or WebSocket port 80 can",
 		"authorization {token: a}":                                                                 "login required: a token",
 		"authorization {user: ann, password: a}":                                                   "login required: user ann",
 		"authorization {users: [{user: a, password: a}, {user: b, password: b}]}":                  "login required: one of 2 users",
