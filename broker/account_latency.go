@@ -134,7 +134,7 @@ func samplingHeaders(block []byte) wire.Header {
 	if len(block) == 0 {
 		return nil
 	}
-	parsed, _, _ := wire.ParseHeader(block) // an invalid block has no headers
+	parsed, _, _ := wire.ParseHeader(block) // invalid lines are skipped
 	h := make(wire.Header)
 	for key, values := range parsed {
 		h[textproto.CanonicalMIMEHeaderKey(key)] = values

@@ -182,10 +182,8 @@ func (r *openRequests) receive(op *wire.Op) {
 func answerOf(op *wire.Op, subject string) answer {
 	m := &Msg{Subject: subject, Reply: string(op.Reply)}
 	if op.HeaderLen > 0 {
-		header, status, err := wire.ParseHeader(op.Header())
-		if err != nil {
-			return answer{err: fmt.Errorf("publisher: request: reply: %w", err)}
-		}
+		// The request was executed, so an invalid line must not cost the reply. header has the valid ones.
+		header, status, _ := wire.ParseHeader(op.Header())
 		if status.Code == wire.StatusNoResponders && len(op.Payload()) == 0 {
 			return answer{err: ErrNoResponders}
 		}

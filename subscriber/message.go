@@ -32,7 +32,7 @@ type Msg struct {
 	// Status is the status code in the header of a message from the broker itself, such as 503. It is 0 for messages
 	// of publishers.
 	Status int
-	// HeaderErr is set when the header of the message is not valid. Header is then nil.
+	// HeaderErr is set when the header of the message is not valid. Header then has its valid lines, if any.
 	HeaderErr error
 
 	// Fixed after construction.

@@ -68,8 +68,8 @@ func FuzzFindHeader(f *testing.F) {
 	f.Add([]byte("NATS/1.0\r\nNats-Msg-Id: 7\r\n\r\n"), "nats-msg-id")
 	f.Fuzz(func(t *testing.T, block []byte, key string) {
 		got, found := FindHeader(block, key)
-		h, _, err := ParseHeader(block)
-		if err != nil || key == "" || strings.Contains(key, ":") {
+		h, _, _ := ParseHeader(block)
+		if h == nil || key == "" || strings.Contains(key, ":") {
 			return
 		}
 		same := 0

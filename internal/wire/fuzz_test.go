@@ -176,7 +176,7 @@ func FuzzHeader(f *testing.F) {
 	f.Add([]byte(""), "A", " b", "A", "b ")
 	f.Add([]byte(""), "A", "b\r", "B:", "")
 	f.Fuzz(func(t *testing.T, block []byte, key1, value1, key2, value2 string) {
-		if h, _, err := ParseHeader(block); err == nil {
+		if h, _, _ := ParseHeader(block); h != nil { // also the valid lines of an invalid block
 			again, _, err := ParseHeader(AppendHeader(nil, h))
 			if err != nil || !reflect.DeepEqual(again, h) {
 				t.Errorf("%q became %q, %v", h, again, err)
