@@ -133,8 +133,9 @@ func newBroker(cfg Config) *Broker {
 	b.lifetime, b.cancelLifetime = context.WithCancel(context.Background())
 	slots := runtime.GOMAXPROCS(0) / 2 // one for two CPUs
 	b.handshakes.slots = throttle.NewSlots(slots, throttle.NewestFirst)
-	b.logins = &loginChecks{log: b.log, lifetime: b.lifetime, slots: throttle.NewSlots(slots, throttle.OldestFirst)}
-	b.clients = newClientSet(&b.settings, &b.clientWG)
+	warnings := throttle.NewWarnings(b.log)
+	b.logins = &loginChecks{log: b.log, warnings: warnings, lifetime: b.lifetime, slots: throttle.NewSlots(slots, throttle.OldestFirst)}
+	b.clients = newClientSet(&b.settings, &b.clientWG, warnings)
 	b.accounts = &accounts{
 		log: b.log, settings: &b.settings, lifetime: b.lifetime, participants: b.participants,
 		spawn: b.wg.Go, connect: b.connectParticipant,

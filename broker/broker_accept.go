@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"time"
+
+	"vigil/broker/internal/closing"
 )
 
 // This file accepts connections that the poller does not accept, and starts their clients.
@@ -50,6 +52,9 @@ func (b *Broker) startClient(conn net.Conn) {
 func (b *Broker) startOrReject(c *client) {
 	admitted := b.clients.admit(c)
 	if !admitted {
+		if b.clients.isOpen() { // so there are too many rejected clients
+			c.warnOfClose(closing.TooManyClients)
+		}
 		_ = c.conn.Close()
 		return
 	}

@@ -29,6 +29,7 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 			b.stopPolling()
 			b.wg.Wait()
 			b.closePoller()
+			b.clients.warnings.EndPeriod()
 			close(b.stopped)
 		}()
 	}

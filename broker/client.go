@@ -173,10 +173,11 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 	}
 	c.EndInput()
 	c.Watch.Stop()
+	c.warnOfClose(c.CloseReason())
 	c.finalSubs = c.describeFinalSubs()
 	c.RemoveSubs()
 	if c.hostGone.Load() {
-		c.handOverWork()
+		c.broker.participants.reportStale(c.ID) // other clients get its unacked messages and its pins
 	}
 	// After a protocol error, the broker waits until the client has read the -ERR.
 	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, closing.ErrPayloadNotDrained))
@@ -190,6 +191,24 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 		log.Info("client disconnected")
 	}
 	c.leave()
+}
+
+// warnOfClose logs a warning if the broker closes the client as stale, slow or above a limit, unless there were too many.
+func (c *client) warnOfClose(reason closing.Reason) {
+	warning := reason.Warning()
+	if reason == closing.StaleConnection && c.hostGone.Load() {
+		warning = closing.WarnHostGone
+	}
+	isPortProbe := reason == closing.StaleConnection && c.connectInfo.Load() == nil && c.CountSubs() == 0
+	if warning == (closing.Warning{}) || isPortProbe {
+		return
+	}
+	allowed := c.broker.clients.warnings.Allow(warning.Kind)
+	if !allowed {
+		return
+	}
+	silence := min(time.Since(c.Watch.LastHeard()), time.Since(c.connectedAt)) // a rejected client has no LastHeard
+	c.broker.log.Warn(warning.Text, append(c.logAttrs(), "silence", silence.Round(time.Millisecond), "reason", string(reason))...)
 }
 
 // cleanUpSoon does the same as cleanUp, for callers that must not wait, such as a worker turn. If
@@ -403,6 +422,7 @@ func (c *client) start() {
 // sendRejection sends an -ERR to a rejected client, and closes its connection.
 func (c *client) sendRejection() {
 	c.setReason(closing.TooManyClients)
+	c.warnOfClose(closing.TooManyClients)
 	b := wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))
 	c.sendNow(wire.AppendErr(b, closing.TextMaxConnections))
 	c.flushAndClose(true)

@@ -67,10 +67,7 @@ func (c *client) login() *closing.Violation {
 			}
 			if err != nil {
 				b.logins.warnOfRefusal("login refused", "remote", c.remote, "as", fmt.Sprintf("%.80s", creds.String()), "error", err)
-				// For monitoring, which also shows refused clients.
-				o := c.Options()
-				c.connectInfo.CompareAndSwap(nil, &connectInfo{o.Name, o.Lang, o.Version, userOf(o)})
-				return loginRefused(err)
+				return c.refuse(loginRefused(err))
 			}
 			c.loginCredentials.Store(creds)
 			id = s.identityFor(u, b.accounts)
@@ -80,11 +77,11 @@ func (c *client) login() *closing.Violation {
 			}
 		}
 		if id.MaxSubscriptions == 0 {
-			return &closing.Violation{Text: closing.TextMaxSubscriptions, Cause: errors.New("the account or the user may have no subscriptions")}
+			return c.refuse(&closing.Violation{Text: closing.TextMaxSubscriptions, Cause: errors.New("the account or the user may have no subscriptions")})
 		}
 		counted := b.clients.countLogin(c, id)
 		if !counted {
-			return &closing.Violation{Text: closing.TextAccountConnections, Cause: errors.New("the account or the user has reached its maximum number of connections")}
+			return c.refuse(&closing.Violation{Text: closing.TextAccountConnections, Cause: errors.New("the account or the user has reached its maximum number of connections")})
 		}
 		c.setIdentity(id)
 		if b.settings.Load() == s {
@@ -94,6 +91,13 @@ func (c *client) login() *closing.Violation {
 		// A concurrent Reload may have checked the client's old identity: repeat the login with the
 		// new settings.
 	}
+}
+
+// refuse records the client's name and returns the protocol error. The log and the monitoring show the name.
+func (c *client) refuse(v *closing.Violation) *closing.Violation {
+	o := c.Options()
+	c.connectInfo.CompareAndSwap(nil, &connectInfo{o.Name, o.Lang, o.Version, userOf(o)})
+	return v
 }
 
 // credentials returns the credentials from the client's CONNECT and its TLS connection. If the

@@ -10,13 +10,15 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
+	"vigil/broker/internal/throttle"
 )
 
 // clientSet has the connections of clients, and the history of closed ones. It decides whether there is space for another.
 type clientSet struct {
 	// Fixed after construction.
 	settings *liveSettings
-	running  *sync.WaitGroup // counts the clients, for Shutdown
+	running  *sync.WaitGroup    // counts the clients, for Shutdown
+	warnings *throttle.Warnings // limits the warnings about clients
 
 	lastID atomic.Uint64 // the last client ID; leaf connections and participants get one, too
 	// noSubscribers counts the published messages that had no subscriber.
@@ -35,8 +37,8 @@ type clientSet struct {
 	allClosed chan struct{}
 }
 
-func newClientSet(settings *liveSettings, running *sync.WaitGroup) *clientSet {
-	return &clientSet{settings: settings, running: running, byID: make(map[uint64]*client), logins: make(map[connCountKey]int)}
+func newClientSet(settings *liveSettings, running *sync.WaitGroup, warnings *throttle.Warnings) *clientSet {
+	return &clientSet{settings: settings, running: running, warnings: warnings, byID: make(map[uint64]*client), logins: make(map[connCountKey]int)}
 }
 
 // newID returns an unused client ID.

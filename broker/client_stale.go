@@ -38,12 +38,6 @@ func (c *client) CloseFor(cause stale.Cause) {
 	}
 }
 
-// handOverWork lets other clients have the unacked messages and the pins of a client whose machine is gone.
-func (c *client) handOverWork() {
-	c.broker.log.Warn("a client's machine no longer acknowledges TCP data: its unacked messages and pins go to other clients", c.logAttrs()...)
-	c.broker.participants.reportStale(c.ID)
-}
-
 // setExpiry schedules the end of the connection for the time when the user of id expires.
 func (c *client) setExpiry(id *identity) {
 	if id.user != nil {

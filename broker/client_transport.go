@@ -48,12 +48,15 @@ func (c *client) CleanUpSoon() { c.cleanUpSoon(nil) }
 // mayUseTLS reports whether a client may or must use TLS.
 func (c *client) mayUseTLS(s *settings) bool { return s.cfg.TLS != nil && c.connType == TypeStandard }
 
-// logTLSFailure logs a warning, unless there were too many in this second. If the client has only
+// logTLSFailure logs a warning, unless there were too many. If the client has only
 // disconnected, as the health check of a load balancer does, the record has the level Info.
 func (c *client) logTLSFailure(err error) {
 	b, level := c.broker, slog.LevelInfo
-	if !transport.IsDisconnect(err) && b.handshakes.warned.Allow(maxRefusedLogs, time.Now()) {
-		level = slog.LevelWarn
+	if !transport.IsDisconnect(err) {
+		allowed := b.clients.warnings.Allow("failed TLS handshakes")
+		if allowed {
+			level = slog.LevelWarn
+		}
 	}
 	if b.log.Enabled(context.Background(), level) {
 		b.log.Log(context.Background(), level, "TLS handshake failed", "client", c.ID, "remote", c.remote, "error", err)

@@ -69,7 +69,6 @@ func (t *TLS) policy(h *handshakes) *transport.TLSPolicy {
 
 // handshakes limits the TLS handshakes of all ports. A reload keeps it.
 type handshakes struct {
-	slots  *throttle.Slots
-	begun  throttle.Rate // for TLS.MaxRate
-	warned throttle.Rate // counts warnings about failures
+	slots *throttle.Slots
+	begun throttle.Rate // for TLS.MaxRate
 }

@@ -95,7 +95,7 @@ func (ls *leaves) newConn(id uint64, s *leafHandshake, terms leafTerms) *leafCon
 	return lc
 }
 
-// warnOfSize logs that something is too large for the peer, unless there were too many such records in this second.
+// warnOfSize logs that something is too large for the peer, unless there were too many such records.
 func (lc *leafConn) warnOfSize(text, subject string, size int, limitName string, limit int) {
 	lc.leaves.logins.warnOfSubject(text, lc.logAttrs, []byte(subject), "size", size, limitName, limit)
 }

@@ -18,30 +18,25 @@ type loginChecks struct {
 	log      *slog.Logger
 	lifetime context.Context // ends the checks in progress
 	slots    *throttle.Slots
-
-	refusals, deniedSubjects throttle.Rate // count log records
+	warnings *throttle.Warnings
 }
 
-// warnOfRefusal logs a refused login, unless there were too many in this second.
+// warnOfRefusal logs a refused login, unless there were too many.
 func (checks *loginChecks) warnOfRefusal(text string, attrs ...any) {
-	allowed := checks.refusals.Allow(maxRefusedLogs, time.Now())
+	allowed := checks.warnings.Allow("refused logins")
 	if allowed {
 		checks.log.Warn(text, attrs...)
 	}
 }
 
-// warnOfSubject logs a subject that a connection may not or cannot use, unless there were too many in this second. who
+// warnOfSubject logs a subject that a connection may not or cannot use, unless there were too many. who
 // returns the attributes of the connection.
 func (checks *loginChecks) warnOfSubject(text string, who func() []any, subject []byte, attrs ...any) {
-	allowed := checks.deniedSubjects.Allow(maxRefusedLogs, time.Now())
+	allowed := checks.warnings.Allow("refused subjects")
 	if allowed {
 		checks.log.Warn(text, slices.Concat(who(), []any{"subject", string(subject[:min(len(subject), maxInfoText)])}, attrs)...)
 	}
 }
-
-// maxRefusedLogs is how many refused logins are logged per second, and how many denied subjects.
-// Without a limit, a client could fill the disk with log records.
-const maxRefusedLogs = 10
 
 // loginRefused returns the protocol error for a refused login. The client does not learn the cause.
 func loginRefused(cause error) *closing.Violation {

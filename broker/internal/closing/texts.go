@@ -66,6 +66,8 @@ func (v *Violation) Reason() Reason {
 		return needsHeaders
 	case v.Text == TextAccountConnections:
 		return AccountFull
+	case v.Text == TextMaxSubscriptions:
+		return TooManySubs
 	case v.Text == TextAuthTimeout:
 		return AuthTimeout
 	case v.Text == TextAuthorization:

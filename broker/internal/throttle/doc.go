@@ -4,5 +4,5 @@
 // one of a few [Slots]. After a failure, the next one begins later, except for preferred clients: those whose login will
 // probably succeed. So a flood of wrong passwords does not keep other users out.
 //
-// A [Rate] limits events per second, such as new handshakes or log records.
+// A [Rate] limits events per second, such as new handshakes. [Warnings] limits log records.
 package throttle

@@ -38,6 +38,9 @@ Some settings of nats-server are not supported. The broker does not start if
 ignoring one could lose or misdirect messages, or change who can connect. For the
 others it logs a warning.
 
+Standard output has only the URL. Warnings go to standard error or to --log_file, for
+example about each client that the broker closes as stale, slow or above a limit.
+
 Set users, passwords and TLS in the file: other users of the machine can read a
 command line.
 
@@ -192,7 +195,7 @@ func (s *service) start() error {
 	}
 	if s.config.streams != nil {
 		streams := *s.config.streams
-		streams.Logger = s.log.streamLog()
+		streams.Logger = s.log.log
 		jetstream.RaiseMaxProcs()
 		s.streams = jetstream.NewFor(streams, s.config.streamAccounts())
 		cfg.Participants = append(cfg.Participants, s.streams)

@@ -50,7 +50,7 @@ func newBrokerFlags() *brokerFlags {
 	flags.Var(advertised{&values.Advertise}, "client_advertise", "`host[:port]` that the broker sends to clients in INFO")
 	flags.StringVarP(&values.files.pid, "pid", "P", "", "`file` for the process ID; removed when the broker stops")
 	flags.StringVar(&values.files.ports, "ports_file_dir", "", "`directory` for the file <program>_<pid>.ports with the URLs; removed when the broker stops")
-	flags.BoolVarP(&values.log.Debug, "log", "D", false, "log connects and disconnects of clients")
+	flags.BoolVarP(&values.log.Debug, "log", "D", false, "also log connects and disconnects of clients")
 	flags.StringVarP(&values.log.File, "log_file", "l", "", "write the log to this `file`, not to standard error")
 	flags.VarPF(negatedBool{&values.log.NoTime}, "logtime", "T", "write the time in each log entry; --logtime=false leaves it out").NoOptDefVal = "true"
 	flags.BoolVar(&values.log.UTC, "logtime_utc", false, "write the times in the log in UTC")

@@ -1,8 +1,6 @@
 package brokercmd
 
 import (
-	"log/slog"
-	"os"
 	"slices"
 
 	"github.com/spf13/pflag"
@@ -68,13 +66,4 @@ func (c *brokerConfig) streamAccounts() []jetstream.Account {
 		return []jetstream.Account{{Name: broker.GlobalAccount}}
 	}
 	return c.file.StreamAccounts
-}
-
-// streamLog returns the logger that reports damaged streams. It writes to standard error if nothing
-// else is logged.
-func (b *brokerLog) streamLog() *slog.Logger {
-	if b.log != nil {
-		return b.log
-	}
-	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }

@@ -20,7 +20,7 @@ type brokerLog struct {
 	config  atomic.Pointer[conf.Log]
 	// level is Info if connects and disconnects of clients are logged, otherwise Warn.
 	level slog.LevelVar
-	log   *slog.Logger // the broker's logger; nil if nothing is logged
+	log   *slog.Logger // the broker's logger
 	// notices writes notices to the log file, whatever the level is. Without a file they go to
 	// standard error as plain text.
 	notices *slog.Logger
@@ -33,9 +33,7 @@ func openLog(program string, config *brokerConfig) (*brokerLog, error) {
 		return nil, err
 	}
 	b.notices = slog.New(slog.NewTextHandler(&b.out, &slog.HandlerOptions{ReplaceAttr: b.formatTime}))
-	if config.file != nil || config.log.Debug || config.log.File != "" {
-		b.log = slog.New(slog.NewTextHandler(&b.out, &slog.HandlerOptions{Level: &b.level, ReplaceAttr: b.formatTime}))
-	}
+	b.log = slog.New(slog.NewTextHandler(&b.out, &slog.HandlerOptions{Level: &b.level, ReplaceAttr: b.formatTime}))
 	b.configure(config.log)
 	return b, nil
 }
