@@ -278,7 +278,7 @@ func (s *Survey) Overview(search string, limit int) *Overview {
 	return o
 }
 
-// summary describes the state of all clients in one sentence, such as "1,204 clients: 2 deaf, 1 slow".
+// summary describes the state of all clients in one sentence, such as "1,204 clients: 2 stale, 1 slow".
 // states has the number of clients in each state. The level is that of the worst problem.
 func (s *Survey) summary(states map[string]int) (Level, string) {
 	var parts []string
@@ -289,7 +289,7 @@ func (s *Survey) summary(states map[string]int) (Level, string) {
 	}{{deaf, Critical}, {stuck, Critical}, {slow, Warning}} {
 		if n := states[problem.state]; n > 0 {
 			level = max(level, problem.level)
-			parts = append(parts, fmt.Sprintf("%s %s", thousands(n), problem.state))
+			parts = append(parts, fmt.Sprintf("%s %s", thousands(n), wordFor(problem.state)))
 		}
 	}
 	if s.notReconnected > 0 {
@@ -390,7 +390,8 @@ func (s search) matches(c *surveyedClient) bool {
 	}
 	has := func(text string) bool { return strings.Contains(strings.ToLower(text), s.text) }
 	client := c.client
-	return has(client.Name) || has(client.User) || has(client.account()) || has(client.address()) || has(c.server.Name) || c.state == s.text ||
+	hasState := s.text == c.state || s.text == wordFor(c.state)
+	return has(client.Name) || has(client.User) || has(client.account()) || has(client.address()) || has(c.server.Name) || hasState ||
 		slices.ContainsFunc(client.Subs, func(sub Subscription) bool {
 			return has(sub.Subject) || has(sub.Queue) || s.subject != "" && overlap(sub.Subject, s.subject)
 		})

@@ -91,6 +91,7 @@ func TestOverviewOfThousands(t *testing.T) {
 		{"", 12345, "c7000 deaf, c8000 slow, c0 alive"},
 		{" C7000 ", 1, "c7000 deaf"},
 		{"deaf", 1, "c7000 deaf"},
+		{"stale", 1, "c7000 deaf"},
 		{"Depot", 1, "c8000 slow"},
 		{"stock.nails.small", 1, "c8000 slow"}, // matches its subscription to stock.>
 		{"orders.new", 12344, "c7000 deaf, c0 alive, c1 alive"},
@@ -101,7 +102,7 @@ func TestOverviewOfThousands(t *testing.T) {
 			t.Errorf("%q: %d, %s", c.search, o.Matching, names(o))
 		}
 	}
-	if o := s.Overview("", 3); o.Summary != "12,345 clients: 1 deaf, 1 slow" || o.Status != Critical {
+	if o := s.Overview("", 3); o.Summary != "12,345 clients: 1 stale, 1 slow" || o.Status != Critical {
 		t.Error(o.Summary)
 	}
 }

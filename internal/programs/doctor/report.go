@@ -114,9 +114,17 @@ const (
 	quiet        = "quiet" // there is no sign of a problem, and none that it still reads
 	slow         = "slow"  // it reads, but much is queued for it
 	stuck        = "stuck" // it reads nothing although data is queued
-	deaf         = "deaf"  // its host does not answer
+	deaf         = "deaf"  // it does not answer; people read "stale"
 	disconnected = "gone"  // its connection was closed
 )
+
+// wordFor returns the word that people read for a state. It differs from the value in JSON only for deaf.
+func wordFor(state string) string {
+	if state == deaf {
+		return "stale"
+	}
+	return state
+}
 
 // states are the states of a connected client, the worst first.
 var states = []string{deaf, stuck, slow, quiet, alive}

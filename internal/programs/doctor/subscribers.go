@@ -160,6 +160,7 @@ func (d *diagnosis) checkState(conn subscribed, isCovered bool) {
 	f := Finding{Level: Critical, Kind: state, Client: &matching[0], Text: c.name() + " " + why}
 	switch state {
 	case deaf:
+		f.Text = c.name() + " is stale: it " + why
 		f.Remedy = "check its program, its host and the network"
 		if slices.ContainsFunc(matching, func(s Subscriber) bool { return s.Queue != "" }) {
 			f.Remedy += "; until the server disconnects it, the server sends it part of the queue group's messages, and they are lost"

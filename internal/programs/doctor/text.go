@@ -88,7 +88,7 @@ func (r *Report) table(b *strings.Builder) {
 		if s.SecondServer != "" {
 			servers += "+" + shortServerName(s.SecondServer)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", dash(printable(name)), s.State, s.Address, servers, printable(s.Subject), dash(printable(s.Queue)),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", dash(printable(name)), wordFor(s.State), s.Address, servers, printable(s.Subject), dash(printable(s.Queue)),
 			formatDuration(s.now.Sub(s.Since)), formatDuration(s.now.Sub(s.Active))+" ago", s.Messages, formatSize(s.Pending))
 	}
 	_ = w.Flush() // a Builder returns no errors

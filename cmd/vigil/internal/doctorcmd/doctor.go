@@ -40,7 +40,7 @@ func Doctor() *cobra.Command {
 finding first, and lists
 
   - servers that have restarted, do not answer, or are missing from the cluster;
-  - the subscribers, with the state of their connections: deaf (it does not answer),
+  - the subscribers, with the state of their connections: stale (it does not answer),
     stuck (it reads nothing), slow, quiet (nothing is known), alive;
   - clients that disconnected in the last hour and have not reconnected;
   - subscriptions to a similar subject, or in another account;

@@ -88,7 +88,8 @@ func TestInBrowser(t *testing.T) {
 	defer front.Close()
 	tab := testenv.OpenTab(t, front.URL+"/vigil", 1280, 900)
 	tab.Await(`document.querySelector("#rows tr.deaf")?.innerText.includes("warehouse")`)
-	tab.Await(`document.querySelector("h1").textContent.includes("1 deaf")`)
+	tab.Await(`document.querySelector("#rows tr.deaf .state").innerText.includes("stale")`)
+	tab.Await(`document.querySelector("h1").textContent.includes("1 stale")`)
 	tab.Await(`document.querySelector("#rows tr").innerText.includes("has not answered a PING")`) // clients with a problem come first
 	tab.Await(`document.querySelectorAll("#rows tr").length === 50 && document.querySelector("#more").textContent.includes("14 are not shown")`)
 	tab.Await(`document.querySelector("nav a[href='./connz']").href.endsWith("/vigil/connz")`)
