@@ -540,6 +540,7 @@ func TestWrongCommandLines(t *testing.T) {
 	for args, want := range map[string]string{
 		"sub a --raw --json":                  "--raw",
 		"sub a --raw --subjects-only":         "--raw and --subjects-only: want only one",
+		"sub a --name x":                      "unknown flag: --name; did you mean --connection-name?",
 		"sub a --wait -1s":                    "--wait",
 		"sub a --wait abc":                    `--wait "abc": want a time such as 500ms, 5s or 1m30s`,
 		"sub a --count abc":                   `--count "abc": want a whole number such as 10`,

@@ -104,8 +104,13 @@ func leading(text, characters string) string {
 	return text[:len(text)-len(strings.TrimLeft(text, characters))]
 }
 
-// flagError returns the error for an invalid flag: one line with an example of a valid value.
-func flagError(_ *cobra.Command, err error) error {
+// flagError returns the error for an invalid flag: one line with an example of a valid value, or with similar flags.
+func flagError(cmd *cobra.Command, err error) error {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if names := similarFlags(cmd, unknown.GetSpecifiedName()); len(names) > 0 {
+			return fmt.Errorf("%w; did you mean %s?", err, strings.Join(names, " or "))
+		}
+	}
 	wrong, ok := errors.AsType[*pflag.InvalidValueError](err)
 	if !ok {
 		return err

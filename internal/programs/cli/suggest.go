@@ -2,9 +2,11 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // unknownCommand returns the text of an error if the first argument of cmd should be a subcommand, otherwise "". This
@@ -33,5 +35,16 @@ func similarCommands(cmd *cobra.Command, typed string) []string {
 		cmd.SuggestionsMinimumDistance = edits
 		names = cmd.SuggestionsFor(typed)
 	}
+	return names
+}
+
+// similarFlags returns the flags of cmd that have typed as one of their words, such as --connection-name for "name".
+func similarFlags(cmd *cobra.Command, typed string) []string {
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden && slices.Contains(strings.Split(f.Name, "-"), typed) {
+			names = append(names, "--"+f.Name)
+		}
+	})
 	return names
 }
