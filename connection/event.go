@@ -289,7 +289,9 @@ func (e Event) String() string {
 		if e.Deaf() > 0 {
 			fmt.Fprintf(&b, "; %s", e.missing())
 		}
-	case EventServerError, EventUnprotected:
+	case EventServerError:
+		fmt.Fprintf(&b, ": %s: %s", e.Server, strings.TrimPrefix(fmt.Sprint(e.Err), e.Kind.String()+": "))
+	case EventUnprotected:
 		fmt.Fprintf(&b, ": %s: %v", e.Server, e.Err)
 	case EventDropped:
 		fmt.Fprintf(&b, ": %v: %v", e.Dropped, e.Err)

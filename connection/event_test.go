@@ -38,7 +38,7 @@ func TestSentences(t *testing.T) {
 			Kind: EventLinesDiffer, Server: "nats://b:1", Subject: "s", Err: ErrSecondBehind},
 		"lame duck: nats://a:1":                                 {Kind: EventLameDuck, Server: "nats://a:1"},
 		"slow consumer: s: full":                                {Kind: EventSlowConsumer, Subject: "s", Err: errors.New("full")},
-		"server error: nats://a:1: server error: 'x'":           {Kind: EventServerError, Server: "nats://a:1", Err: &ServerError{"x"}},
+		"server error: nats://a:1: 'x'":                         {Kind: EventServerError, Server: "nats://a:1", Err: &ServerError{"x"}},
 		"closed; 2 messages (20 bytes) unconfirmed":             {Kind: EventClosed, Unconfirmed: Tally{2, 20}},
 		"connected: nats://a:1 (dropped before this: 3 events)": {Kind: EventConnected, Server: "nats://a:1", Missed: 3},
 	} {

@@ -186,7 +186,7 @@ func (r *reader) handleServerError(text string) {
 		return
 	}
 	co.counters.serverErrors.Add(1)
-	if endsConnection(text) {
+	if EndsConnection(text) {
 		r.lastErr = text
 	} else if isSubLimit(text) {
 		r.subLimitAt = time.Now()
@@ -209,9 +209,9 @@ func (r *reader) handleServerError(text string) {
 	}
 }
 
-// endsConnection reports whether the server closes the connection after this -ERR. Errors about a single operation do
+// EndsConnection reports whether the server closes the connection after this -ERR. Errors about a single operation do
 // not end the connection.
-func endsConnection(text string) bool {
+func EndsConnection(text string) bool {
 	text = strings.ToLower(text)
 	return !strings.HasPrefix(text, "permissions violation") &&
 		!isSubLimit(text) &&

@@ -14,7 +14,6 @@ import (
 	"vigil/cmd/vigil/internal/output"
 	"vigil/heartbeat"
 	"vigil/internal/client"
-	"vigil/internal/client/eventfilter"
 	"vigil/internal/programs/cli"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -34,8 +33,8 @@ type Flags struct {
 
 	// The other fields are not flags. They are for printing events of the connection.
 	Console     *cli.Console
-	eventFilter eventfilter.Filter // hides repeated events while reconnecting
-	RepliesOnly bool               // the command publishes only replies, and continues if the broker refuses one
+	events      eventSelector
+	RepliesOnly bool // the command publishes only replies, and continues if the broker refuses one
 }
 
 // defaultURL is the server URL if neither flags, environment nor context name one.
@@ -242,21 +241,19 @@ func connectError(err error) error {
 	return err
 }
 
-// printEvent prints an event of the connection to standard error. Each command ends with an EventClosed,
-// which is printed only if it reports unconfirmed messages.
+// printEvent prints an event of the connection to standard error.
 func (f *Flags) printEvent(e subscriber.Event) {
-	if e.Kind == subscriber.EventClosed && e.Unconfirmed.Messages == 0 {
-		return
-	}
 	if f.JSON {
-		f.Console.Println(string(output.Encode(output.EventOf(e))))
+		if !isOrdinaryEnd(e) {
+			f.Console.Println(string(output.Encode(output.EventOf(e))))
+		}
 		return
 	}
 	if f.endsCommand(e) {
 		return // the command returns it as its error, which is printed then
 	}
-	if f.eventFilter.Selects(e) {
-		f.PrintNote(e.At, e.String())
+	for _, selected := range f.events.add(e) {
+		f.PrintNote(selected.At, selected.String())
 	}
 }
 
