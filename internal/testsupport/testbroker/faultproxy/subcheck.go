@@ -81,8 +81,9 @@ func removedSID(arg string) (sid string, ok bool) {
 // pongFilter removes the PONGs for added PINGs from the broker's data. It has a tap of its own, because it
 // gets the data before any fault can hold it back.
 type pongFilter struct {
-	tap  tap
-	held []byte // the end of the last data, which may be the beginning of a PONG
+	tap     tap
+	held    []byte // the end of the last data, which may be the beginning of a PONG
+	inOther bool   // the last data ended inside another operation
 }
 
 // remove returns data without some PONGs. ops must be the result of f.tap.feed(data). isAdded has an
@@ -101,9 +102,15 @@ func (f *pongFilter) remove(data []byte, ops []operation, isAdded []bool) []byte
 			copied = end
 		}
 	}
+	unfinished := data // the beginning of the next operation, unless inOther is set
+	if len(ops) > 0 {
+		unfinished = data[offset+ops[len(ops)-1].end:]
+		f.inOther = false
+	}
+	f.inOther = f.inOther || f.tap.broken || !bytes.HasPrefix([]byte(wire.PongLine), unfinished)
 	f.held = nil
-	if strings.HasPrefix(wire.PongLine, string(f.tap.rest)) {
-		f.held = bytes.Clone(f.tap.rest)
+	if !f.inOther {
+		f.held = bytes.Clone(unfinished)
 	}
 	rest := data[copied : len(data)-len(f.held)]
 	if out == nil {
