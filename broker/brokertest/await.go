@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 const (
@@ -27,9 +29,20 @@ type wait struct {
 	client string        // "" means any client
 }
 
+func newWait(bounds []Bound) (w wait) {
+	for _, bound := range bounds {
+		bound(&w)
+	}
+	return w
+}
+
 // Within sets the timeout of a wait. The default is 2 s before the deadline of the test (go test
 // -timeout), or 30 s if there is no deadline. In a testing/synctest bubble the default is 1 h of
 // virtual time.
+//
+// For AwaitStale, d also counts from the last fault: the wait fails if a client has needed longer, even if
+// the test calls it later. The same holds for AwaitReconnect of a server that is still down, whose clients
+// move to other servers of a cluster.
 func Within(d time.Duration) Bound { return func(w *wait) { w.within = d } }
 
 // By makes a wait consider only the clients with this connection name.
@@ -38,10 +51,7 @@ func By(name string) Bound { return func(w *wait) { w.client = name } }
 // waitContext returns a context with the timeout of a wait, and the name of the client to wait for; ""
 // means any client.
 func (b *Broker) waitContext(t testing.TB, bounds []Bound) (ctx context.Context, cancel context.CancelFunc, client string) {
-	var w wait
-	for _, bound := range bounds {
-		bound(&w)
-	}
+	w := newWait(bounds)
 	if w.within <= 0 {
 		w.within = b.untilDeadline(t)
 	}
@@ -63,20 +73,24 @@ func (b *Broker) untilDeadline(t testing.TB) time.Duration {
 }
 
 // AwaitConnect waits until a client is connected, and returns its connection. If a client is
-// already connected, AwaitConnect returns at once.
+// already connected, AwaitConnect returns at once. In a cluster, it prefers a connection to this server.
 func (b *Broker) AwaitConnect(t testing.TB, bounds ...Bound) *Target {
 	t.Helper()
 	ctx, cancel, name := b.waitContext(t, bounds)
 	defer cancel()
-	_, id, err := b.proxy.AwaitConnect(ctx, name)
+	found, err := b.proxy.AwaitConnect(ctx, name)
 	check(t, err)
-	return b.Conn(id)
+	return &Target{faults{proxy: found.Proxy, scope: faultproxy.Numbered(found.ClientID)}}
 }
 
 // AwaitSubscribers waits until at least n subscriptions that match subject are in effect. Messages
 // that are published after AwaitSubscribers has returned reach them. subject may have wildcards: a
 // subscription then counts only if it receives all messages that subject matches. For example,
 // orders.> counts for orders.*, but orders.new does not.
+//
+// A subscription that the broker has refused does not count. But the kit does not know accounts, nor a deny
+// rule for a part of a wildcard subscription. In a cluster, the subscriptions at all servers count, and
+// AwaitSubscribers returns when every running server knows them.
 func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ...Bound) {
 	t.Helper()
 	ctx, cancel, name := b.waitContext(t, bounds)
@@ -85,8 +99,11 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 }
 
 // AwaitReconnect waits until all clients that lost their connections by a fault are connected again.
-// Each one must use the same name, and have the same subscriptions and queue groups as before. Inboxes
-// for replies are ignored. AwaitReconnect returns the times of the slowest client.
+// Each one must use the same name, and have the same subscriptions and queue groups as before. In a
+// cluster, it may use any server. AwaitReconnect returns the times of the slowest client.
+//
+// Inboxes for replies are ignored. These are subjects that begin with _INBOX, and subjects with a random token
+// after a prefix that a client has used for the reply to a request.
 //
 // It also waits for clients that have not reconnected after an earlier fault. If your test has stopped
 // such a client, wait for the others by their names: see [By].
@@ -99,7 +116,7 @@ func (b *Broker) AwaitReconnect(t testing.TB, bounds ...Bound) Reconnect {
 	t.Helper()
 	ctx, cancel, name := b.waitContext(t, bounds)
 	defer cancel()
-	r, err := b.proxy.AwaitReconnect(ctx, name)
+	r, err := b.proxy.AwaitReconnect(ctx, name, newWait(bounds).within)
 	check(t, err)
 	return r
 }
@@ -118,6 +135,9 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 // again and keeps the old connection open. It is also enough if the broker has closed the old
 // connection with 'Stale Connection'.
 //
+// A silent broker cannot see which client dials it. So start no other client between the fault and
+// AwaitStale: the kit would take its dial for that of an old client.
+//
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.
 //
@@ -130,5 +150,5 @@ func (b *Broker) AwaitStale(t testing.TB, bounds ...Bound) {
 	t.Helper()
 	ctx, cancel, name := b.waitContext(t, bounds)
 	defer cancel()
-	check(t, b.proxy.AwaitStale(ctx, name))
+	check(t, b.proxy.AwaitStale(ctx, name, newWait(bounds).within))
 }

@@ -17,7 +17,7 @@ import (
 // methods of [Broker.Client] and [Broker.Conn] affect only one.
 //
 // Methods that take a testing.TB stop the test with Fatal if they fail, so call them from the
-// goroutine of the test. All methods may be called concurrently, except Restart.
+// goroutine of the test. All methods may be called concurrently.
 type Broker struct {
 	faults
 	ca     *x509.Certificate // nil without TLS
@@ -173,8 +173,7 @@ func (b *Broker) Conn(id uint64) *Target {
 // Restart starts a new broker at the same address. It resets the connections of the old one (RST), as
 // a machine does after a reboot. If the old broker is still running, it is killed first.
 //
-// Restart ends all faults of the broker, but not those of single clients. Do not call it
-// concurrently.
+// Restart ends all faults of the broker, but not those of single clients.
 func (b *Broker) Restart(t testing.TB) {
 	t.Helper()
 	if err := b.proxy.Restart(); err != nil {
@@ -212,5 +211,5 @@ func (b *Broker) AcceptAndSayNothing(t testing.TB) {
 func (b *Broker) Transcript(client string) string { return b.proxy.Transcript(client) }
 
 // Timeline returns all events, one per line: faults, connections, subscriptions and PINGs. The last
-// lines show how long each connected client has been silent.
+// lines show how long each connected client has been silent. In a cluster, it has the events of all servers.
 func (b *Broker) Timeline() string { return b.proxy.Timeline() }

@@ -3,8 +3,9 @@ package brokertest
 import "testing"
 
 // Publish publishes a message directly in the broker, so faults do not affect it on its way there. When
-// Publish returns, the broker has sent the message to all subscribers. The result is the message's
-// number: 1 for the first message, 2 for the second. The numbers do not depend on the subject.
+// Publish returns, the broker has queued the message for all subscribers. The result is the message's
+// number: 1 for the first message, 2 for the second. The numbers do not depend on the subject,
+// and the servers of a cluster share them.
 func (b *Broker) Publish(t testing.TB, subject string, data []byte) (id int) {
 	t.Helper()
 	ctx, cancel, _ := b.waitContext(t, nil)
@@ -18,9 +19,10 @@ func (b *Broker) Publish(t testing.TB, subject string, data []byte) (id int) {
 
 // Missed returns the numbers of the messages that were published with Publish, but sent to no client.
 // subject may have wildcards. Missed does not show whether a client has handled a message: use
-// AssertDelivered for this.
+// AssertDelivered for this. A message that is still on its way counts as missed, so call AwaitIdle first.
 //
 // Messages are recognized by their subject and payload, so use a different payload for each message.
+// If the broker maps the subject, the payload is enough, unless a client has published it, too.
 // Only the last 65,536 messages are remembered.
 //
 // A message that a fault has cut off is missed, too. With TLS, a message counts as sent only with the whole record

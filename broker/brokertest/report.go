@@ -22,7 +22,8 @@ func (b *Broker) report(t testing.TB) {
 		t.Logf("brokertest: %v\n%s", err, all)
 		return
 	}
-	if !b.proxy.Reported() {
+	isFirst := b.proxy.MarkReported()
+	if isFirst {
 		t.Logf("brokertest: %s", brief)
 	}
 	t.Logf("brokertest: complete timeline and transcripts of %s: %s", b.URL(), name)

@@ -14,21 +14,12 @@
 package natstest
 
 import (
-	"errors"
-	"fmt"
-	"net"
-	"net/url"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker/brokertest"
 )
-
-// readyTimeout is the timeout for the start of a server.
-const readyTimeout = 10 * time.Second
 
 // Config configures the nats-server of a test. All fields are optional: the zero Config means a server
 // with its defaults.
@@ -55,7 +46,7 @@ type Config struct {
 // Start starts a nats-server, and stops it at the end of the test. Pass at most one Config.
 func Start(t testing.TB, cfg ...Config) *brokertest.Broker {
 	t.Helper()
-	return start(t, newSettings(t, first(cfg), func(*server.Options) {}), func(backend) {})
+	return newCluster(1).start(t, 0, first(cfg))
 }
 
 // first returns the optional argument cfg, or the zero Config.
@@ -66,36 +57,23 @@ func first(cfg []Config) (c Config) {
 	return c
 }
 
-// start starts a server. It calls started with this server, and later with each server that a Restart
-// has started.
-func start(t testing.TB, s *settings, started func(backend)) *brokertest.Broker {
-	t.Helper()
-	return brokertest.StartBackend(t, func(addr net.Addr) (brokertest.Backend, error) {
-		b, err := serve(addr, s)
-		if err != nil {
-			return nil, err
-		}
-		started(b)
-		return b, nil
-	}, s.Config.Config)
-}
-
 // StartCluster starts n nats-servers that form a cluster, and returns when all are connected to each
 // other. Pass at most one Config.
 //
 // Each Broker is one of the servers. Its faults affect only its clients, not its connections to the
-// other servers. For the other servers, even a Crash is a normal end of the connection. With JetStream
-// the servers also elect leaders; StartCluster does not wait for this.
+// other servers. For the other servers, even a Crash is a normal end of the connection. Restart returns when
+// the server is connected to the others again. With JetStream the servers also elect leaders; neither
+// StartCluster nor Restart waits for this.
+//
+// The waits, Missed, AssertDelivered and Timeline of each Broker see the whole cluster, also a client that
+// has moved to another server.
 func StartCluster(t testing.TB, n int, cfg ...Config) []*brokertest.Broker {
 	t.Helper()
 	brokers := make([]*brokertest.Broker, n)
-	cluster := make(members, n)
+	c := newCluster(n)
+	c.hasRoutes = true
 	for i := range n {
-		s := newSettings(t, first(cfg), func(o *server.Options) { cluster.join(i, o) })
-		brokers[i] = start(t, s, func(b backend) { cluster[i].Store(b.server.ClusterAddr()) })
-	}
-	for _, b := range brokers {
-		awaitRoutes(t, Server(t, b), n-1)
+		brokers[i] = c.start(t, i, first(cfg))
 	}
 	return brokers
 }
@@ -130,94 +108,9 @@ func Reload(t testing.TB, b *brokertest.Broker, change func(*server.Options)) {
 	}
 	o, err := n.settings.options(n.addr)
 	if err == nil {
-		err = n.server.ReloadOptions(o)
+		err = n.reload(o)
 	}
 	if err != nil {
 		t.Fatalf("natstest: reload: %v", err)
 	}
-}
-
-// members has the cluster address of each server of a cluster. An address is nil until its server was
-// started.
-type members []atomic.Pointer[net.TCPAddr]
-
-// join sets the options for member i of the cluster: its name, its cluster port, and routes to the
-// members that were started before. At the first start the port is any free one. A Restart uses the same
-// port again, unless another socket has taken it meanwhile.
-func (m members) join(i int, o *server.Options) {
-	o.ServerName = fmt.Sprintf("server-%d", i+1)
-	o.Cluster = server.ClusterOpts{Name: "brokertest", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1}
-	for k := range m {
-		other := m[k].Load()
-		switch {
-		case other == nil:
-		case k == i:
-			o.Cluster.Port = portIfFree(other)
-		default:
-			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: other.String()})
-		}
-	}
-}
-
-func portIfFree(addr *net.TCPAddr) int {
-	l, err := net.ListenTCP("tcp", addr)
-	if err != nil {
-		return server.RANDOM_PORT
-	}
-	l.Close()
-	return addr.Port
-}
-
-// awaitRoutes waits until a server has n routes. There is no event for new routes, so it polls their
-// number.
-func awaitRoutes(t testing.TB, s *server.Server, n int) {
-	t.Helper()
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for end := time.Now().Add(readyTimeout); s.NumRoutes() < n; <-poll.C {
-		if time.Now().After(end) {
-			t.Fatalf("natstest: cluster: %s has %d routes after %v, want %d", s.Name(), s.NumRoutes(), readyTimeout, n)
-		}
-	}
-}
-
-// backend is a running nats-server.
-type backend struct {
-	server   *server.Server
-	addr     net.Addr
-	settings *settings
-}
-
-// serve starts a nats-server that announces addr as its address. Clients reach it through the proxy at
-// this address, which uses InProcessConn.
-func serve(addr net.Addr, set *settings) (backend, error) {
-	o, err := set.options(addr)
-	if err != nil {
-		return backend{}, err
-	}
-	s, err := server.NewServer(o)
-	if err != nil {
-		return backend{}, err
-	}
-	s.Start()
-	if !s.ReadyForConnections(readyTimeout) {
-		s.Shutdown()
-		s.WaitForShutdown()
-		return backend{}, errors.New("natstest: nats-server is not ready within 10 s; look at Config.Server")
-	}
-	return backend{s, addr, set}, nil
-}
-
-func (b backend) InProcessConn() (net.Conn, error) { return b.server.InProcessConn() }
-
-// LameDuck calls nats-server's own lame duck mode.
-func (b backend) LameDuck() {
-	b.server.LameDuckShutdown()
-	b.Stop() // needed in a bubble, where LameDuckShutdown does not stop the server
-}
-
-// Stop stops the server and waits for its end.
-func (b backend) Stop() {
-	b.server.Shutdown()
-	b.server.WaitForShutdown()
 }

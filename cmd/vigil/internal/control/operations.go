@@ -83,8 +83,8 @@ var operations = []operation{
 
 	waitOperation("/v1/await/connect", "Waits until a client is connected.", []string{"client"}, nil, connectResult{"orders", 7},
 		func(ctx context.Context, p *faultproxy.Proxy, r *request) (any, error) {
-			name, number, err := p.AwaitConnect(ctx, r.Client)
-			return connectResult{name, number}, err
+			found, err := p.AwaitConnect(ctx, r.Client)
+			return connectResult{found.Client, found.ClientID}, err
 		}),
 	waitOperation("/v1/await/subscribers", "Waits until at least count subscriptions receive all messages to subject, which may have wildcards.", []string{"subject", "count", "client"}, []string{"subject"}, emptyResult{},
 		func(ctx context.Context, p *faultproxy.Proxy, r *request) (any, error) {
@@ -92,12 +92,12 @@ var operations = []operation{
 		}),
 	waitOperation("/v1/await/reconnect", "Waits until all clients that the last fault has affected are connected again, with the same subscriptions as before.", []string{"client"}, nil, reconnectResult{"Crash: vanished without a FIN", 1.8, 2.1},
 		func(ctx context.Context, p *faultproxy.Proxy, r *request) (any, error) {
-			back, err := p.AwaitReconnect(ctx, r.Client)
+			back, err := p.AwaitReconnect(ctx, r.Client, time.Duration(r.Within))
 			return reconnectResult{back.Fault, back.Noticed.Seconds(), back.Back.Seconds()}, err
 		}),
-	waitOperation("/v1/await/stale", "Waits until all clients that a fault has affected have detected that the broker is silent. The error names the clients that have not.", []string{"client"}, nil, emptyResult{},
+	waitOperation("/v1/await/stale", "Waits until all clients that a fault has affected have detected that the broker is silent. The error names the clients that have not. If the request has the key within, that time also counts from the last fault.", []string{"client"}, nil, emptyResult{},
 		func(ctx context.Context, p *faultproxy.Proxy, r *request) (any, error) {
-			return emptyResult{}, p.AwaitStale(ctx, r.Client)
+			return emptyResult{}, p.AwaitStale(ctx, r.Client, time.Duration(r.Within))
 		}),
 	waitOperation("/v1/await/idle", "Waits for a pause in the traffic: a time of length quiet in which only PING and PONG are sent.", []string{"quiet"}, nil, emptyResult{},
 		func(ctx context.Context, p *faultproxy.Proxy, r *request) (any, error) {

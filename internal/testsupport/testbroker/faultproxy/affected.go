@@ -12,6 +12,8 @@ import (
 // have not recovered from an earlier fault. recordFaultLocked does nothing if the scope has no open
 // connection.
 func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
+	p.matchMovesLocked()
+	inScope := func(c *conn) bool { return c.proxy == p && s.has(c) }
 	a := &affectedConns{faultEffect: f, handshakes: p.handshakes, lastID: p.lastID}
 	open := make(map[*record]bool)
 	silent := make(map[*record]bool) // orphans, and connections outside the scope whose data is held back
@@ -19,7 +21,7 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 	var working []lostConn           // those whose data no earlier fault holds back
 	for c := range p.conns {
 		held := c.state == stateOpen && c.heldLocked()
-		silent[c.rec] = c.state == stateOrphan || held && !s.has(c)
+		silent[c.rec] = c.state == stateOrphan || held && !inScope(c)
 		if c.state != stateOpen || c.rec.handshakeNumber == 0 || c.clientClosedLocked() {
 			continue // the client need not replace this connection
 		}
@@ -28,7 +30,7 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 		if !c.heldLocked() {
 			working = append(working, l)
 		}
-		if s.has(c) {
+		if inScope(c) {
 			l.fault = f
 			a.hit = append(a.hit, l)
 		}
@@ -46,13 +48,13 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 				working = append(working, newLostConn(r))
 			}
 		}
-		missing, free := match(last.required(), working)
-		missing = slices.DeleteFunc(withFault(missing, ""), func(l lostConn) bool {
+		m := matchWithTakeovers(last.required(), working)
+		missing := slices.DeleteFunc(withFault(m.missing, ""), func(l lostConn) bool {
 			// An idle connection may have been a standby connection, which its client does not replace.
 			_, hasOthers := a.idRange[l.name]
 			return l.idle && hasOthers
 		})
-		a.setExpected(addMissing(current, missing, free))
+		a.setExpected(addMissing(current, missing, m.free))
 		// Clients that have not noticed the last fault must still notice it.
 		for _, l := range last.hit {
 			if silent[l.record] && !l.noticed() {
@@ -62,15 +64,22 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 	}
 	sortByID(a.hit)
 	p.lastFault = a
-	for c := range p.conns {
+	p.ownFault = a
+	for c := range p.ownConns {
 		c.rec.doomed = open[c.rec] && s.has(c) && f.impact != impactHoldsData
 	}
 }
 
-// missingLocked returns the affected connections that their clients have not replaced yet. If name is not
-// "", it returns only those of the client with that name. free are the working connections that replace no
-// affected one.
-func (p *Proxy) missingLocked(a *affectedConns, name string) (missing, free []lostConn) {
+// matchLocked finds the replacements for the connections that a fault has affected. If name is not "", only
+// connections of the client with that name can be missing.
+func (p *Proxy) matchLocked(a *affectedConns, name string) matching {
+	m := matchWithTakeovers(a.required(), p.workingLocked())
+	m.missing = withFault(m.missing, name)
+	return m
+}
+
+// workingLocked returns the connections in the cluster that work now, the oldest first.
+func (p *Proxy) workingLocked() []lostConn {
 	var working []lostConn
 	for c := range p.conns {
 		connected := c.state == stateOpen && c.rec.gotPong && c.rec.clientClosed.IsZero()
@@ -79,8 +88,7 @@ func (p *Proxy) missingLocked(a *affectedConns, name string) (missing, free []lo
 		}
 	}
 	sortByID(working)
-	missing, free = match(a.required(), working)
-	return withFault(missing, name), free
+	return working
 }
 
 // worksLocked reports whether a connection works, or works again after a fault. Three things are
@@ -94,34 +102,65 @@ func (c *conn) worksLocked() bool {
 // heldLocked reports whether a fault holds the connection's data back, in at least one direction.
 func (c *conn) heldLocked() bool { return c.flow(ToBroker).held || c.flow(FromBroker).held }
 
-// matchRedialLocked is called for each new connection. It finds out whether a client has noticed
-// the last fault, but has kept its old connection open.
+// matchRedialLocked is called for each new connection c whose handshake a fault holds up. It finds out
+// whether a client has noticed the last fault, but has kept its old connection open.
 //
-// The new connection has not sent its CONNECT yet, so the proxy does not know its client. The proxy
-// counts connections instead. A client that has noticed a fault has at most one connection on which
-// it has not subscribed yet. If there are more such connections than clients that are known to have
-// noticed the fault, another client has noticed it, too.
-func (p *Proxy) matchRedialLocked() {
-	if p.lastFault == nil {
+// Before the CONNECT, the proxy does not know the client of c. It counts connections instead. A client that
+// has noticed a fault has at most one connection on which it has not subscribed yet. If there are more such
+// connections than clients that are known to have noticed the fault, another client has noticed it, too.
+func (p *Proxy) matchRedialLocked(c *conn) {
+	if p.ownFault == nil {
 		return
 	}
+	p.matchMovesLocked()
+	mayBeSameClient := func(r *record) bool { return r.server == p.name && (!c.rec.hasConnect || r.name == c.rec.name) }
 	redials := 0
-	for c := range p.conns {
-		newAndUnused := c.rec.id > p.lastFault.lastID && !c.rec.used
-		if newAndUnused && c.state < stateClosing && !c.clientClosedLocked() {
+	for other := range p.ownConns {
+		newAndUnused := other.rec.id > p.ownFault.lastID && !other.rec.used && mayBeSameClient(other.rec)
+		if newAndUnused && other.state < stateClosing && !other.clientClosedLocked() {
 			redials++
 		}
 	}
-	for _, l := range p.lastFault.hit {
-		if l.noticed() {
+	var unaware []*record
+	for _, l := range p.ownFault.hit {
+		switch {
+		case !mayBeSameClient(l.record):
+		case l.noticed():
 			redials--
+		case !l.closedByProxy && l.fault.silent():
+			unaware = append(unaware, l.record)
 		}
 	}
-	for _, l := range p.lastFault.hit {
-		unaware := !l.noticed() && !l.closedByProxy
-		if redials > 0 && unaware && l.fault.silent() {
-			l.redialed = time.Now()
-			return
+	if redials > 0 && len(unaware) > 0 {
+		unaware[0].redialed = time.Now()
+		p.logEvent(unaware[0], "has noticed: it dials again, and keeps this connection open")
+	}
+}
+
+// matchMovesLocked updates record.moved of the silent connections that are still open. The result can change
+// back: among equal clients, only a later event may show which of them has moved.
+func (p *Proxy) matchMovesLocked() {
+	a := p.lastFault
+	if a == nil {
+		return
+	}
+	var noticed, unaware []lostConn
+	for _, l := range a.hit {
+		if !l.isClosed() {
+			l.moved = time.Time{}
 		}
+		if l.noticed() || l.isClosed() || !l.fault.silent() {
+			noticed = append(noticed, l)
+		} else {
+			unaware = append(unaware, l)
+		}
+	}
+	if len(unaware) == 0 {
+		return
+	}
+	// An unused connection may be a standby connection, which a client opens while it only suspects the broker.
+	fresh := slices.DeleteFunc(p.workingLocked(), func(w lostConn) bool { return w.id <= a.lastID || w.idle })
+	for _, r := range matchMoves(noticed, unaware, fresh) {
+		r.wanted.moved = r.readyAt()
 	}
 }

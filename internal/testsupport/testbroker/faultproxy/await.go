@@ -2,7 +2,6 @@ package faultproxy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -50,14 +49,30 @@ func (p *Proxy) timeoutError(ctx context.Context, event string, start time.Time,
 	return p.errorLocked(text, conns, ctx.Err())
 }
 
+// availableLocked returns the open connections of the client called name, or of all clients if name is "".
+// Those of this broker come first. Of the other servers in the cluster, it leaves out the connections that a
+// fault holds up or is about to close: their clients have not moved yet.
+func (p *Proxy) availableLocked(name string) []*conn {
+	isOpen := func(c *conn) bool { return c.state == stateOpen && (name == "" || c.rec.name == name) }
+	own := p.selectLocked(func(c *conn) bool { return c.proxy == p && isOpen(c) })
+	others := p.selectLocked(func(c *conn) bool { return c.proxy != p && isOpen(c) && !c.heldLocked() && !c.rec.doomed })
+	return append(own, others...)
+}
+
+// Connection identifies a connection in a cluster.
+type Connection struct {
+	Proxy    *Proxy // of its server
+	Client   string // the client's name
+	ClientID uint64 // client_id in its INFO
+}
+
 // AwaitConnect waits until the client called name is connected, or any client if name is "". A client is
-// connected when the broker has read its CONNECT and has sent the first PONG. AwaitConnect returns the
-// client's name, and its connection's client_id.
-func (p *Proxy) AwaitConnect(ctx context.Context, name string) (clientName string, clientID uint64, err error) {
+// connected when the broker has read its CONNECT and has sent the first PONG.
+func (p *Proxy) AwaitConnect(ctx context.Context, name string) (found Connection, err error) {
 	err = p.await(ctx, "a connection"+ofClient(name), func() bool {
-		for _, r := range p.openLocked() {
-			if r.gotPong && (name == "" || r.name == name) {
-				clientName, clientID = r.name, r.clientID
+		for _, c := range p.availableLocked(name) {
+			if c.rec.gotPong {
+				found = Connection{Proxy: c.proxy, Client: c.rec.name, ClientID: c.rec.clientID}
 				return true
 			}
 		}
@@ -69,10 +84,10 @@ func (p *Proxy) AwaitConnect(ctx context.Context, name string) (clientName strin
 		}
 		return "connected: " + joinSome(open, (*record).describe), open
 	})
-	return clientName, clientID, err
+	return found, err
 }
 
-// AwaitSubscribers waits until the broker has processed at least n subscriptions that receive all
+// AwaitSubscribers waits until the brokers have accepted at least n subscriptions that receive all
 // messages to pattern, which may have wildcards. If name is not "", only subscriptions of the client with
 // that name count.
 func (p *Proxy) AwaitSubscribers(ctx context.Context, pattern string, n int, name string) error {
@@ -80,11 +95,9 @@ func (p *Proxy) AwaitSubscribers(ctx context.Context, pattern string, n int, nam
 		return fmt.Errorf("await subscribers: %w", err)
 	}
 	what := fmt.Sprintf("%s to %q%s", units.Count(n, "subscription"), pattern, ofClient(name))
-	named := func() []*record {
-		return slices.DeleteFunc(p.openLocked(), func(r *record) bool { return name != "" && r.name != name })
-	}
+	named := func() []*record { return recordsOfConns(p.availableLocked(name)) }
 	have := 0
-	return p.await(ctx, what, func() bool {
+	err := p.await(ctx, what, func() bool {
 		have = 0
 		for _, r := range named() {
 			have += r.countCovering(pattern)
@@ -97,137 +110,10 @@ func (p *Proxy) AwaitSubscribers(ctx context.Context, pattern string, n int, nam
 		}
 		return fmt.Sprintf("there are %d; connected: %s", have, joinSome(open, (*record).describeSubscribed)), open
 	})
-}
-
-// Reconnect has the durations of a reconnect.
-type Reconnect struct {
-	// Fault is the fault, as in the timeline.
-	Fault string
-	// Noticed is the time from the fault until the client closed the old connection, or made
-	// another one. If several clients are affected, it is the time of the slowest one.
-	//
-	// It is 0 if the client kept its connection. It is also 0 if the time is unknown, because the
-	// proxy closed the connection first (Kill, Reset, Restart), or because the kernel drops the
-	// client's packets.
-	Noticed time.Duration
-	// Back is the time from the fault until the client had a working connection, and all its
-	// subscriptions were in effect again. Subscriptions to inboxes are ignored.
-	Back time.Duration
-}
-
-// AwaitReconnect waits until the clients that the last fault affected are connected again, with the same
-// subscriptions as before. If name is not "", it waits only for the client with that name. A client that
-// has kept its connection during Freeze or BlackHole counts as connected again when all data that was
-// held back has arrived. The result has the times of the slowest client.
-func (p *Proxy) AwaitReconnect(ctx context.Context, name string) (Reconnect, error) {
-	p.mu.Lock()
-	a := p.lastFault
-	p.mu.Unlock()
-	if a == nil {
-		return Reconnect{}, errors.New("await reconnect: there was no fault yet while a client was connected")
-	}
-	lost := withFault(a.expected, name)
-	if len(lost) == 0 {
-		return Reconnect{}, fmt.Errorf("await reconnect: no client named %q was connected at %s", name, a.text)
-	}
-	var missing, free []lostConn
-	err := p.await(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {
-		missing, free = p.missingLocked(a, name)
-		return len(missing) == 0
-	}, func() (string, []*record) {
-		return explainMissing(missing, free) + p.obstacleLocked(), affectedRecords(missing, free)
-	})
 	if err != nil {
-		return Reconnect{}, err
-	}
-	r := Reconnect{Fault: a.text, Back: time.Since(a.at)}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, l := range lost {
-		if at := l.noticedAt(); !at.IsZero() {
-			r.Noticed = max(r.Noticed, at.Sub(l.fault.at))
-		}
-	}
-	return r, nil
-}
-
-// AwaitStale waits until all connections that faults have affected were detected as stale. This means:
-// the client has closed its connection or made another one, or the broker has sent 'Stale Connection'.
-// If name is not "", only connections of the client with that name count. Connections that were made
-// after the fault do not count, nor do connections that a fault has closed. If there was no fault,
-// AwaitStale waits until the broker has sent 'Stale Connection' on any connection.
-//
-// AwaitStale fails at once if no client can detect anything. There are two cases: the broker is silent
-// and no such client was connected when that began, or the proxy closed the connections before the
-// clients noticed the fault.
-func (p *Proxy) AwaitStale(ctx context.Context, name string) error {
-	p.mu.Lock()
-	a := p.lastFault
-	noneAffected := p.silentLocked() && (a == nil || p.connectedSinceLocked(a) || len(withFault(a.hit, name)) == 0)
-	p.mu.Unlock()
-	if noneAffected {
-		return fmt.Errorf("await stale: no connection%s was open when the broker became silent", ofClient(name))
-	}
-	what := "a connection" + ofClient(name) + " to be found stale"
-	if a != nil {
-		what = fmt.Sprintf("%s to notice that the broker is silent (%s)", clientsText(len(withFault(a.hit, name)), name), a.name)
-	}
-	var unaware []lostConn // their clients have not noticed the fault yet
-	var late []lostConn    // closed by the proxy before their clients noticed a silent fault
-	var closed []lostConn  // closed by a fault such as Kill
-	err := p.await(ctx, what, func() bool {
-		if p.lastFault == nil {
-			return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return (name == "" || r.name == name) && r.stale })
-		}
-		unaware, late, closed = nil, nil, nil
-		lost := withFault(p.lastFault.hit, name)
-		for _, l := range lost {
-			switch {
-			case l.noticed():
-			case !l.closedByProxy:
-				unaware = append(unaware, l)
-			case l.fault.silent():
-				late = append(late, l)
-			default:
-				closed = append(closed, l)
-			}
-		}
-		// If there are late connections, waiting is useless: their clients can no longer detect the fault.
-		return len(late) > 0 || len(lost) > 0 && len(unaware) == 0
-	}, func() (string, []*record) {
-		switch {
-		case p.lastFault == nil:
-			return "there was no fault, and the broker has found no stale connection", p.openLocked()
-		case len(unaware) == 0:
-			return p.lastFault.name + " affected none", nil
-		case p.cfg.DropPackets:
-			return "with DropPackets the test broker cannot see whether a client closes its connection", recordsOf(unaware)
-		}
-		return fmt.Sprintf("%d did not: %s; a client notices when its PINGs get no PONG: use a shorter PING interval, or wait longer",
-			len(unaware), joinSome(unaware, lostConn.String)), recordsOf(unaware)
-	})
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case err != nil || p.lastFault == nil:
 		return err
-	case len(late) > 0:
-		return p.errorLocked(fmt.Sprintf("await stale: %d of %s did not notice %s before the connection was closed for them: %s",
-			len(late), units.Count(len(withFault(p.lastFault.hit, name)), "client"), late[0].fault.name, joinSome(late, lostConn.String)), recordsOf(late), nil)
-	case len(closed) > 0 && len(closed) == len(withFault(p.lastFault.hit, name)):
-		return fmt.Errorf("await stale: %s has closed the connections itself, so clients had nothing to detect", p.lastFault.name)
 	}
-	return nil
-}
-
-// silentLocked reports whether the broker is silent for all clients, also for new ones.
-func (p *Proxy) silentLocked() bool {
-	return p.backend == nil || p.brokerFaults.frozen || p.brokerFaults.blackHole != 0
-}
-
-// connectedSinceLocked reports whether any client has connected since the fault a.
-func (p *Proxy) connectedSinceLocked(a *affectedConns) bool {
-	return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return r.handshakeNumber > a.handshakes && r.gotPong })
+	return p.awaitInterest(ctx)
 }
 
 // AwaitGone waits until all connections that the last fault affected are closed.
@@ -246,7 +132,7 @@ func (p *Proxy) AwaitGone(ctx context.Context) error {
 // broker is down or silent.
 func (p *Proxy) AwaitHeld(ctx context.Context) error {
 	return p.await(ctx, "a connection that gets no answer", func() bool {
-		for c := range p.conns {
+		for c := range p.ownConns {
 			if c.state == stateWaiting {
 				return true
 			}

@@ -12,7 +12,7 @@ type ClientConn struct {
 	net.Conn // the broker's end of a pipe
 	conn     *conn
 
-	// Guarded by Proxy.mu.
+	// Guarded by Cluster.mu.
 	written    int64       // bytes that the broker has written
 	nextRecord []operation // operations that end in the TLS record that is being encrypted
 }

@@ -66,7 +66,7 @@ func newConn(p *Proxy, raw net.Conn, id int) *conn {
 	c := &conn{
 		proxy: p, client: raw,
 		rec: &record{
-			id: id, clientID: uint64(id), remote: raw.RemoteAddr().String(), opened: time.Now(),
+			id: id, server: p.name, clientID: uint64(id), remote: raw.RemoteAddr().String(), opened: time.Now(),
 			subs: make(map[string]*subscription), inboxes: p.inboxes,
 		},
 		writerDone: make(chan struct{}),
@@ -232,7 +232,7 @@ const orphanCheckTimeout = 10 * time.Millisecond
 func (p *Proxy) checkOrphans(s Scope) {
 	p.mu.Lock()
 	var orphans []*conn
-	for c := range p.conns {
+	for c := range p.ownConns {
 		if c.state == stateOrphan && s.has(c) {
 			c.stopReading = true
 			_ = c.client.SetReadDeadline(time.Now().Add(orphanCheckTimeout))
@@ -265,11 +265,16 @@ func (c *conn) resetLocked() {
 	if c.state == stateClosed {
 		return
 	}
-	if c.state == stateOrphan && !c.filtered {
+	if c.isUnawareLocked() {
 		c.proxy.logEvent(c.rec, "had not noticed the fault, and gets a RST")
 	}
 	resetConn(c.client)
 	c.closeLocked()
+}
+
+// isUnawareLocked reports whether the broker has vanished, and the client is known not to have noticed it.
+func (c *conn) isUnawareLocked() bool {
+	return c.state == stateOrphan && !c.filtered && !c.rec.noticed()
 }
 
 // resetConn closes a connection with a RST.

@@ -17,6 +17,9 @@
 // also works with the virtual time of testing/synctest. In such tests, clients connect over memory,
 // because synctest does not support sockets.
 //
+// The broker gets one thing that its clients have not sent: a PING after each SUB. Its PONG shows that the
+// broker has accepted the subscription. Clients do not get this PONG.
+//
 // Data that was received but not yet forwarded is in a dataQueue, one for each direction. The queue
 // decides which data may be forwarded at a given time. Each connection has four goroutines: a reader and
 // a writer for each direction.
@@ -27,9 +30,12 @@
 // when the TLS record in which it ends was forwarded. So with or without TLS, data that a fault holds back
 // is not delivered.
 //
-// # Locks
+// # Clusters and locks
 //
-// Proxy.mu guards all state. It is never held while a connection is read or written. Goroutines wait on
+// The proxies of a cluster share one [Cluster], which has the connections, the timeline and the last fault.
+// A fault affects one proxy, and a wait sees all.
+//
+// Cluster.mu guards all state. It is never held while a connection is read or written. Goroutines wait on
 // a sync.Cond that uses this lock, one for each connection. The package testing/synctest then sees that
 // they are blocked, and the fake clock of a test can advance. The clock would stop if they waited
 // for a mutex.

@@ -45,7 +45,7 @@ func (s Scope) String() string {
 	}
 }
 
-// has reports whether a connection is in the scope. The caller must hold Proxy.mu.
+// has reports whether a connection is in the scope. The caller must hold Cluster.mu.
 func (s Scope) has(c *conn) bool {
 	switch s.kind {
 	case scopeNamed:
@@ -92,7 +92,7 @@ func (p *Proxy) startFaultLocked(s Scope, text string, effect impact) error {
 	if effect == impactVanish || effect == impactHoldsData {
 		event += "; connections stay open"
 	}
-	p.timeline.add(now, nil, event)
+	p.logEvent(nil, "%s", event)
 	if effect == impactNone {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (p *Proxy) startFaultLocked(s Scope, text string, effect impact) error {
 
 // hasOpenLocked reports whether an open connection is in the scope.
 func (p *Proxy) hasOpenLocked(s Scope) bool {
-	for c := range p.conns {
+	for c := range p.ownConns {
 		if s.has(c) && c.state == stateOpen {
 			return true
 		}
@@ -133,7 +133,7 @@ func (p *Proxy) changeLocked(s Scope, text string, effect impact, edit func(*act
 			delete(p.clientFaults, s.name)
 		}
 	case scopeNumbered:
-		for c := range p.conns {
+		for c := range p.ownConns {
 			if s.has(c) {
 				edit(&c.ownFaults)
 			}
@@ -243,7 +243,8 @@ func (p *Proxy) Heal(s Scope) error {
 		// A broker that is down or in lame duck mode accepts no connections, with or without a fault.
 		p.refusing = p.refusing && (p.backend == nil || p.lameDuck)
 	}
-	for c := range p.conns {
+	p.matchMovesLocked()
+	for c := range p.ownConns {
 		if s.isPartial() && s.has(c) && c.state == stateOrphan {
 			c.resetLocked()
 		}
@@ -259,7 +260,7 @@ func (p *Proxy) CutAt(s Scope, n int64) error {
 	if err := p.startFaultLocked(s, "CutAt "+decimal(uint64(max(0, n)))+" bytes", impactCloseConns); err != nil {
 		return err
 	}
-	for c := range p.conns {
+	for c := range p.ownConns {
 		if s.has(c) {
 			c.fromBroker.cut(n)
 			c.cond.Broadcast()
@@ -275,7 +276,7 @@ func (p *Proxy) Reset(s Scope) error {
 	if err := p.startFaultLocked(s, "Reset", impactCloseConns); err != nil {
 		return err
 	}
-	for c := range p.conns {
+	for c := range p.ownConns {
 		if s.has(c) {
 			c.resetLocked()
 		}
@@ -302,7 +303,7 @@ func (p *Proxy) Crash(s Scope) error {
 		return err
 	}
 	var lost []*conn
-	for c := range p.conns {
+	for c := range p.ownConns {
 		if s.has(c) && c.state == stateOpen {
 			c.orphanLocked()
 			lost = append(lost, c)
@@ -325,7 +326,7 @@ func (p *Proxy) Kill(s Scope) error {
 		p.mu.Unlock()
 		return err
 	}
-	for c := range p.conns {
+	for c := range p.ownConns {
 		if s.has(c) {
 			c.closeLocked()
 		}

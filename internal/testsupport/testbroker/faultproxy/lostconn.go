@@ -26,8 +26,8 @@ func (f *faultEffect) silent() bool { return f.impact == impactHoldsData || f.im
 // affectedConns has the connections that a fault affected, as they were when the fault began.
 type affectedConns struct {
 	*faultEffect
-	handshakes int // value of Proxy.handshakes at that time
-	lastID     int // value of Proxy.lastID at that time
+	handshakes int // value of Cluster.handshakes at that time
+	lastID     int // value of Cluster.lastID at that time
 	// hit are the connections that the fault affected, and connections whose clients had not noticed
 	// an earlier fault.
 	hit []lostConn
@@ -88,16 +88,32 @@ func withFault(all []lostConn, name string) []lostConn {
 	return slices.DeleteFunc(slices.Clone(all), func(l lostConn) bool { return l.fault == nil || name != "" && l.name != name })
 }
 
-// noticed reports whether the client or the broker has detected that the connection is stale.
-func (l lostConn) noticed() bool { return !l.noticedAt().IsZero() || l.stale }
+// detection sorts the connections that faults have affected by what their clients have done.
+type detection struct {
+	total   int
+	unaware []lostConn // their clients have not noticed the fault yet
+	slow    []lostConn // their clients have noticed it after the limit
+	late    []lostConn // closed by the proxy before their clients noticed a silent fault
+	closed  []lostConn // closed by a fault such as Kill
+}
 
-// noticedAt returns when the client closed the connection or made another one. It returns the zero time
-// if the client has done neither.
-func (l lostConn) noticedAt() time.Time {
-	if l.redialed.IsZero() {
-		return l.clientClosed
+// newDetection sorts hit. Clients must notice within limit after start; 0 means no limit.
+func newDetection(hit []lostConn, start time.Time, limit time.Duration) detection {
+	d := detection{total: len(hit)}
+	for _, l := range hit {
+		switch {
+		case limit > 0 && l.detectedAt().Sub(start) > limit:
+			d.slow = append(d.slow, l)
+		case l.noticed():
+		case !l.closedByProxy:
+			d.unaware = append(d.unaware, l)
+		case l.fault.silent():
+			d.late = append(d.late, l)
+		default:
+			d.closed = append(d.closed, l)
+		}
 	}
-	return l.redialed
+	return d
 }
 
 // No client detects a silent broker within spareMaxAge. So if a client closes a connection within
@@ -129,13 +145,23 @@ func (a *affectedConns) required() []lostConn {
 	return slices.DeleteFunc(slices.Clone(a.expected), a.isSpare)
 }
 
+// replacement is a working connection, and the wanted one that it replaces.
+type replacement struct{ wanted, working lostConn }
+
+// readyAt returns since when the working connection replaces the wanted one.
+func (r replacement) readyAt() time.Time { return r.working.readyAt(r.wanted.subs) }
+
+// matching is the result of match.
+type matching struct {
+	pairs   []replacement
+	missing []lostConn // wanted connections without a replacement
+	free    []lostConn // working connections that replace none
+}
+
 // match finds a replacement for each wanted connection among the working ones. A connection that still
 // works replaces itself. Otherwise the replacement is a connection of a client with the same name.
 // match prefers one with the same subscriptions, and also accepts one with more.
-//
-// missing are the wanted connections without a replacement. free are the working connections that
-// replace none.
-func match(wanted, working []lostConn) (missing, free []lostConn) {
+func match(wanted, working []lostConn) (m matching) {
 	works := make(map[*record]bool)
 	for _, w := range working {
 		works[w.record] = true
@@ -152,29 +178,64 @@ func match(wanted, working []lostConn) (missing, free []lostConn) {
 		}
 	}
 	// First look for replacements with the same name and subscriptions.
+	var unmatched []lostConn
 	for _, l := range wanted {
-		if stays[l.record] {
-			continue
-		}
-		if same := byKey[l.key]; len(same) > 0 {
+		same := byKey[l.key]
+		switch {
+		case stays[l.record]:
+			m.pairs = append(m.pairs, replacement{l, l})
+		case len(same) > 0:
+			m.pairs = append(m.pairs, replacement{l, same[0]})
 			byKey[l.key] = same[1:]
-		} else {
-			missing = append(missing, l)
+		default:
+			unmatched = append(unmatched, l)
 		}
 	}
 	for _, same := range byKey { // those that have replaced none so far
-		free = append(free, same...)
+		m.free = append(m.free, same...)
 	}
-	sortByID(free)
+	sortByID(m.free)
 	// Then also accept replacements with more subscriptions.
-	missing = slices.DeleteFunc(missing, func(l lostConn) bool {
-		i := slices.IndexFunc(free, func(w lostConn) bool { return w.name == l.name && len(w.subs) > 0 && coverAll(w.subs, l.subs) })
-		if i >= 0 {
-			free = slices.Delete(free, i, i+1)
+	for _, l := range unmatched {
+		i := slices.IndexFunc(m.free, func(w lostConn) bool { return w.name == l.name && len(w.subs) > 0 && coverAll(w.subs, l.subs) })
+		if i < 0 {
+			m.missing = append(m.missing, l)
+			continue
 		}
-		return i >= 0
-	})
-	return missing, free
+		m.pairs = append(m.pairs, replacement{l, m.free[i]})
+		m.free = slices.Delete(m.free, i, i+1)
+	}
+	return m
+}
+
+// matchWithTakeovers is like match, but a connection that still works may take the place of a lost one, if
+// another connection takes its own place. A client that is subscribed at two servers does that.
+func matchWithTakeovers(wanted, working []lostConn) matching {
+	m := match(wanted, working)
+	if len(m.missing) == 0 {
+		return m
+	}
+	unbound := slices.Clone(wanted)
+	for i := range unbound {
+		unbound[i].incomplete = true // so that it need not replace itself
+	}
+	if other := match(unbound, working); len(other.missing) == 0 {
+		return other
+	}
+	return m
+}
+
+// matchMoves finds the clients that have replaced a silent connection without closing it. noticed are the
+// connections whose clients are known to have noticed the fault, and unaware the others. fresh are the
+// working connections that were made after the fault.
+func matchMoves(noticed, unaware, fresh []lostConn) []replacement {
+	m := match(noticed, fresh)
+	for _, l := range m.missing { // a new connection with this name may still lack its subscriptions
+		if i := slices.IndexFunc(m.free, func(w lostConn) bool { return w.name == l.name }); i >= 0 {
+			m.free = slices.Delete(m.free, i, i+1)
+		}
+	}
+	return match(unaware, m.free).pairs
 }
 
 // addMissing returns the connections to expect after a further fault: the current ones, and the missing

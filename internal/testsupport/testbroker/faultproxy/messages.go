@@ -14,48 +14,76 @@ import (
 const messagesLimit = 1 << 16
 
 // messages are the messages that tests have sent with Publish, numbered from 1. It records which of them
-// were sent to a client. It is guarded by Proxy.mu.
+// were sent to a client. It is guarded by Cluster.mu. The zero value has no messages.
 type messages struct {
-	list  []message
-	first int // number of list[0]
-	// bySum has the numbers of the messages that were sent to no client yet. The key is the message's
-	// checksum; messages with the same subject and payload share one.
-	bySum       map[uint64][]int
-	initialized bool      // the other fields are initialized, by the first add
-	lastPublish time.Time // when the last Publish returned
+	list    []message
+	dropped int // number of messages before list[0]
+	// undelivered has the numbers of the messages that were sent to no client yet, in ascending order. Each
+	// key in list has an entry, even if it is empty.
+	undelivered map[messageKey][]int
+	payloads    map[uint64]*payloadUse // by checksum
+	lastPublish time.Time              // when the last Publish returned
+}
+
+// messageKey is what the proxy recognizes a message by.
+type messageKey struct {
+	subject string
+	sum     uint64 // of the payload
 }
 
 type message struct {
-	subject   string
-	sum       uint64 // from sumOf
-	delivered bool   // it was sent to a client
+	messageKey
+	delivered bool // it was sent to a client
+}
+
+// payloadUse has the messages with one payload, to recognize those whose subject the broker has mapped.
+type payloadUse struct {
+	subjects []string          // those of Publish, in the order of their first use
+	mapped   map[string]string // the subject of Publish, by the subject at delivery
+	// isShared is set if a client has published this payload, too. A message with another subject may
+	// then be the client's.
+	isShared bool
 }
 
 // add adds a message that is published to subj, and returns its number.
 func (m *messages) add(subj string, data []byte) int {
-	if !m.initialized {
-		m.bySum, m.first, m.initialized = make(map[uint64][]int), 1, true
+	if m.list == nil || len(m.list) == messagesLimit {
+		m.drop(len(m.list) / 4)
 	}
-	if len(m.list) == messagesLimit {
-		m.drop(messagesLimit / 4)
-	}
-	sum := sumOf(subj, data)
-	id := m.first + len(m.list)
-	m.list = append(m.list, message{subject: subj, sum: sum})
-	m.bySum[sum] = append(m.bySum[sum], id)
+	m.list = append(m.list, message{messageKey: messageKey{subj, sumOf(data)}})
+	id := m.dropped + len(m.list)
+	m.index(id)
 	return id
 }
 
-// drop removes the oldest n messages.
+// at returns the message with a number. It must not have been dropped.
+func (m *messages) at(id int) *message { return &m.list[id-m.dropped-1] }
+
+// index adds a message to the maps.
+func (m *messages) index(id int) {
+	msg := m.at(id)
+	ids, isKnown := m.undelivered[msg.messageKey]
+	if !msg.delivered {
+		ids = append(ids, id)
+	}
+	m.undelivered[msg.messageKey] = ids
+	if m.payloads[msg.sum] == nil {
+		m.payloads[msg.sum] = new(payloadUse)
+	}
+	if !isKnown {
+		use := m.payloads[msg.sum]
+		use.subjects = append(use.subjects, msg.subject)
+	}
+}
+
+// drop removes the oldest n messages, and makes new maps.
 func (m *messages) drop(n int) {
 	m.list = slices.Delete(m.list, 0, n)
-	m.first += n
-	for sum, ids := range m.bySum {
-		if ids = slices.DeleteFunc(ids, func(id int) bool { return id < m.first }); len(ids) == 0 {
-			delete(m.bySum, sum)
-		} else {
-			m.bySum[sum] = ids
-		}
+	m.dropped += n
+	m.undelivered = make(map[messageKey][]int)
+	m.payloads = make(map[uint64]*payloadUse)
+	for i := range m.list {
+		m.index(m.dropped + 1 + i)
 	}
 }
 
@@ -63,38 +91,67 @@ func (m *messages) drop(n int) {
 // messages have the same subject and payload, it chooses the oldest that was sent to no client yet. It
 // returns 0 for other operations, and for messages that were not sent with Publish.
 func (m *messages) markDelivered(d Direction, op *operation) int {
-	if d != FromBroker || op.kind != wire.Msg && op.kind != wire.HMsg {
+	use := m.payloads[op.sum]
+	if use == nil {
 		return 0
 	}
-	ids := m.bySum[op.sum]
+	if d == ToBroker {
+		use.isShared = true
+		return 0
+	}
+	key := messageKey{op.subject, op.sum}
+	if _, isKnown := m.undelivered[key]; !isKnown {
+		key.subject = m.subjectBeforeMapping(use, op)
+	}
+	ids := m.undelivered[key]
 	if len(ids) == 0 {
 		return 0
 	}
-	m.list[ids[0]-m.first].delivered = true
-	m.bySum[op.sum] = ids[1:]
-	if len(ids) == 1 {
-		delete(m.bySum, op.sum)
-	}
+	m.at(ids[0]).delivered = true
+	m.undelivered[key] = ids[1:]
 	return ids[0]
+}
+
+// subjectBeforeMapping returns the subject under which Publish has sent the payload of op, or "" if op is
+// not from Publish. Among several subjects, it chooses the newest one with an undelivered message.
+func (m *messages) subjectBeforeMapping(use *payloadUse, op *operation) string {
+	isStatus := op.kind == wire.HMsg && op.sum == sumOf(nil) // such as "no responders"
+	if use.isShared || isStatus {
+		return ""
+	}
+	if subj, ok := use.mapped[op.subject]; ok {
+		return subj
+	}
+	for _, subj := range slices.Backward(use.subjects) {
+		if len(m.undelivered[messageKey{subj, op.sum}]) == 0 {
+			continue
+		}
+		if use.mapped == nil {
+			use.mapped = make(map[string]string)
+		}
+		use.mapped[op.subject] = subj
+		return subj
+	}
+	return ""
 }
 
 // unmarkDelivered undoes markDelivered if the message could not be sent.
 func (m *messages) unmarkDelivered(id int) {
-	if id < m.first {
+	if id <= m.dropped {
 		return
 	}
-	sum := m.list[id-m.first].sum
-	m.list[id-m.first].delivered = false
-	ids := append(m.bySum[sum], id)
+	msg := m.at(id)
+	msg.delivered = false
+	ids := append(m.undelivered[msg.messageKey], id)
 	slices.Sort(ids)
-	m.bySum[sum] = ids
+	m.undelivered[msg.messageKey] = ids
 }
 
 // published returns the numbers of the messages whose subject matches pattern.
 func (m *messages) published(pattern string) (ids []int) {
 	for i := range m.list {
 		if subject.Match(pattern, m.list[i].subject) {
-			ids = append(ids, m.first+i)
+			ids = append(ids, m.dropped+1+i)
 		}
 	}
 	return ids
@@ -104,7 +161,7 @@ func (m *messages) published(pattern string) (ids []int) {
 // client.
 func (m *messages) missed(pattern string) (ids []int) {
 	for _, id := range m.published(pattern) {
-		if !m.list[id-m.first].delivered {
+		if !m.at(id).delivered {
 			ids = append(ids, id)
 		}
 	}

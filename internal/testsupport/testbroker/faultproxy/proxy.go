@@ -31,8 +31,9 @@ const (
 // called concurrently.
 type Proxy struct {
 	// Fixed after Start.
+	*Cluster
+	name        string // of the broker, unique in the cluster
 	cfg         Config
-	started     time.Time
 	tcp         *tcpListener    // nil with Config.InMemory
 	memory      *memnet.Network // for InProcessConn, even if there is a socket
 	memListener net.Listener    // listens in memory
@@ -41,9 +42,9 @@ type Proxy struct {
 	publisher   publisher      // has its own lock
 	restarting  chanLock       // held during Restart and Close, so that only one broker runs
 
-	mu           sync.Mutex // guards the fields below, and every conn and record
-	backend      Backend    // the running broker; nil while it is down
-	generation   int        // incremented by each Restart
+	// Guarded by Cluster.mu.
+	backend      Backend // the running broker; nil while it is down
+	generation   int     // incremented by each Restart
 	closed       bool
 	crashed      bool                    // after Crash: dials get no answer
 	refusing     bool                    // dials are refused
@@ -51,33 +52,21 @@ type Proxy struct {
 	lameDuck     bool                    // the backend is in lame duck mode
 	brokerFaults activeFaults            // faults that affect all clients
 	clientFaults map[string]activeFaults // by client name: faults that affect only this client
-	conns        map[*conn]struct{}
-	memClients   map[string]net.Conn // the clients' ends of in-memory connections, by their addresses
-	ended        []*record           // closed connections, the oldest first
-	lastID       int                 // id of the newest connection
-	handshakes   int                 // how many connections were sent their first PONG
-	changed      chan struct{}       // closed and replaced after each change, to wake waiting goroutines
-	timeline     timeline
-	inboxes      inboxPrefixes
-	messages     messages       // sent with Publish
-	lastFault    *affectedConns // the last fault that affected a client, or nil
-	reported     bool           // a method has returned a WaitError, which contains the timeline
+	ownConns     map[*conn]struct{}      // the part of Cluster.conns that goes to this broker
+	memClients   map[string]net.Conn     // the clients' ends of in-memory connections, by their addresses
+	ownFault     *affectedConns          // the last fault of this broker that affected a client, or nil
 }
 
 // Start starts a broker and a proxy in front of it. Clients can connect when it returns.
 func Start(cfg Config) (*Proxy, error) {
 	p := &Proxy{
 		cfg:          cfg,
-		started:      time.Now(),
 		memory:       memnet.New(),
 		clientFaults: make(map[string]activeFaults),
-		conns:        make(map[*conn]struct{}),
-		changed:      make(chan struct{}),
-
-		inboxes:    make(inboxPrefixes),
-		memClients: make(map[string]net.Conn),
-		publisher:  publisher{lock: newChanLock()},
-		restarting: newChanLock(),
+		ownConns:     make(map[*conn]struct{}),
+		memClients:   make(map[string]net.Conn),
+		publisher:    publisher{lock: newChanLock()},
+		restarting:   newChanLock(),
 	}
 	address := memoryAddress
 	if !cfg.InMemory {
@@ -107,7 +96,11 @@ func Start(cfg Config) (*Proxy, error) {
 	if p.backend, err = cfg.StartBroker(p.addr); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the broker: %w", err), p.closeListeners())
 	}
+	p.Cluster = clusterOf(p.backend)
+	p.name = p.join()
+	p.mu.Lock()
 	p.logEvent(nil, "listens at %s", p.URL())
+	p.mu.Unlock()
 	// These goroutines end when their listener is closed. Close waits for them.
 	p.wg.Go(func() { p.accept(p.memListener.Accept) })
 	if p.tcp != nil {
@@ -184,21 +177,27 @@ func (p *Proxy) accept(acceptNext func() (net.Conn, error)) {
 func (p *Proxy) admit(raw net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed || p.refusing || len(p.conns) >= maxConns {
+	if p.closed || p.refusing || len(p.ownConns) >= maxConns {
 		resetConn(raw)
 		return
 	}
 	p.lastID++
 	c := newConn(p, raw, p.lastID)
 	p.conns[c] = struct{}{}
-	answer := ""
-	if p.backend == nil || p.silent || p.brokerFaults.frozen {
-		answer = ", and gets no answer"
+	p.ownConns[c] = struct{}{}
+	text := "connected from " + c.rec.remote
+	if p.size > 1 {
+		text += " to " + p.name
 	}
-	p.logEvent(c.rec, "connected from %s%s", c.rec.remote, answer)
+	if p.backend == nil || p.silent || p.brokerFaults.frozen {
+		text += ", and gets no answer"
+	}
+	p.logEvent(c.rec, "%s", text)
 	c.filterLocked()
 	c.held = c.heldLocked()
-	p.matchRedialLocked()
+	if p.silent || p.silentLocked() {
+		p.matchRedialLocked(c)
+	}
 	p.notifyLocked()
 	// This goroutine ends with the connection. Close closes it, and waits.
 	p.wg.Go(c.serve)
@@ -209,6 +208,7 @@ func (p *Proxy) remove(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.conns, c)
+	delete(p.ownConns, c)
 	delete(p.memClients, c.rec.remote)
 	c.rec.ended = time.Now()
 	if p.ended = append(p.ended, c.rec); len(p.ended) > maxEnded {
@@ -244,7 +244,8 @@ func (p *Proxy) Restart() error {
 	p.logEvent(nil, "Restart: back at the same address, without memory of its clients")
 	// Kill or Crash has disconnected all clients from the old broker. But the sockets of some are still
 	// open, for example in stateOrphan or stateWaiting. These clients get a RST.
-	for c := range p.conns {
+	p.matchMovesLocked()
+	for c := range p.ownConns {
 		if c.state != stateOpen {
 			c.resetLocked()
 		}
@@ -270,7 +271,7 @@ func (p *Proxy) Close() error {
 	p.closed = true
 	backend := p.backend
 	p.backend = nil
-	for c := range p.conns {
+	for c := range p.ownConns {
 		c.closeLocked()
 	}
 	p.updateConnsLocked()
@@ -291,22 +292,15 @@ func (p *Proxy) sinceStart(t time.Time) string {
 	return fmt.Sprintf("%9s", humantime.Seconds(t.Sub(p.started)))
 }
 
-// logEvent adds an event to the timeline. The caller must hold mu, except in Start. rec is nil for the
-// broker.
+// logEvent adds an event to the timeline. The caller must hold mu. rec is nil for the broker.
 func (p *Proxy) logEvent(rec *record, format string, args ...any) {
-	p.timeline.add(time.Now(), rec, fmt.Sprintf(format, args...))
-}
-
-// notifyLocked wakes all goroutines in await and AwaitIdle, so that they check their condition again.
-func (p *Proxy) notifyLocked() {
-	close(p.changed)
-	p.changed = make(chan struct{})
+	p.timeline.add(event{at: time.Now(), server: p.name, rec: rec, text: fmt.Sprintf(format, args...)})
 }
 
 // updateConnsLocked must be called after a change of the active faults. It applies them to all
 // connections.
 func (p *Proxy) updateConnsLocked() {
-	for c := range p.conns {
+	for c := range p.ownConns {
 		c.filterLocked()
 		if held := c.heldLocked(); held != c.held {
 			c.held, c.releasedAt = held, time.Now()
@@ -341,37 +335,11 @@ func (p *Proxy) writeLocked(b *strings.Builder, t *timeline, wanted func(*record
 	}
 }
 
-// unawareLocked returns the connections whose clients have not noticed yet that the broker is gone. With
-// DropPackets it returns nil: the client's FIN is dropped, too, so the proxy cannot know.
+// unawareLocked returns the connections whose clients have not noticed yet that their broker is gone. It
+// leaves out those whose packets are dropped: the client's FIN is dropped, too, so the proxy cannot know.
 func (p *Proxy) unawareLocked() []*record {
-	if p.cfg.DropPackets {
-		return nil
-	}
-	return p.inStateLocked(stateOrphan)
-}
-
-// openLocked returns the connections to the running broker, the oldest first.
-func (p *Proxy) openLocked() []*record { return p.inStateLocked(stateOpen) }
-
-// inStateLocked returns the connections in a state, the oldest first.
-func (p *Proxy) inStateLocked(s state) (in []*record) {
-	for c := range p.conns {
-		if c.state == s {
-			in = append(in, c.rec)
-		}
-	}
-	slices.SortFunc(in, func(a, b *record) int { return a.id - b.id })
-	return in
-}
-
-// recordsLocked returns the records of all open and closed connections, the oldest first.
-func (p *Proxy) recordsLocked() []*record {
-	all := slices.Clone(p.ended)
-	for c := range p.conns {
-		all = append(all, c.rec)
-	}
-	slices.SortFunc(all, func(a, b *record) int { return a.id - b.id })
-	return all
+	p.matchMovesLocked()
+	return recordsOfConns(p.selectLocked(func(c *conn) bool { return c.isUnawareLocked() }))
 }
 
 // Transcript returns the operations, such as SUB and PING, that were sent on the connections of the
@@ -381,7 +349,7 @@ func (p *Proxy) recordsLocked() []*record {
 func (p *Proxy) Transcript(name string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	chosen := slices.DeleteFunc(p.recordsLocked(), func(r *record) bool { return name != "" && r.name != name })
+	chosen := slices.DeleteFunc(p.recordsLocked(), func(r *record) bool { return r.server != p.name || name != "" && r.name != name })
 	var b strings.Builder
 	for _, r := range chosen[max(0, len(chosen)-maxTranscripts):] {
 		b.WriteString(r.transcript(p.sinceStart))

@@ -16,7 +16,7 @@ import (
 // maxRead is the maximum size of one read, in bytes.
 const maxRead = 16 << 10
 
-// faults returns the faults that affect the connection. The caller must hold Proxy.mu.
+// faults returns the faults that affect the connection. The caller must hold Cluster.mu.
 func (c *conn) faults() activeFaults {
 	all := c.proxy.brokerFaults.combine(c.ownFaults)
 	if c.rec.hasConnect {
@@ -25,7 +25,7 @@ func (c *conn) faults() activeFaults {
 	return all
 }
 
-// flow returns the effect of the faults on one direction. The caller must hold Proxy.mu.
+// flow returns the effect of the faults on one direction. The caller must hold Cluster.mu.
 func (c *conn) flow(d Direction) flow { return c.faults().flow(d) }
 
 // queue returns the queue of one direction.
@@ -240,11 +240,15 @@ func (c *conn) recordSending(d Direction, ops []operation) (delivered []int) {
 		if ops[i].kind == wire.Pong && d == FromBroker && c.rec.handshakeNumber == 0 {
 			c.proxy.handshakes++
 			c.rec.handshakeNumber = c.proxy.handshakes
+			c.rec.handshakeAt = now
 			c.rec.delayed = c.releasedAt.After(c.rec.opened) // a fault held data back during the handshake
+		}
+		if ops[i].kind == wire.Connect && c.heldLocked() && !c.proxy.silentLocked() {
+			c.proxy.matchRedialLocked(c) // a fault of this client ends the handshake here
 		}
 		if text := timelineText(d, &ops[i]); text != "" {
 			traffic := ops[i].kind != wire.Err && ops[i].kind != wire.None // None: not the NATS protocol
-			c.proxy.timeline.addOrCount(now, c.rec, text, traffic)
+			c.proxy.timeline.add(event{at: now, rec: c.rec, text: text, traffic: traffic})
 		}
 		if id := c.proxy.messages.markDelivered(d, &ops[i]); id != 0 {
 			delivered = append(delivered, id)

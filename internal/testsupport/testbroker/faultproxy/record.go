@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -23,9 +22,10 @@ const (
 )
 
 // record is the history of one connection. It is kept after the connection has ended. It is guarded by
-// Proxy.mu.
+// Cluster.mu.
 type record struct {
 	id     int       // assigned by the proxy, from 1
+	server string    // the name of its broker
 	remote string    // the client's address
 	opened time.Time // when the proxy accepted the connection
 
@@ -37,16 +37,18 @@ type record struct {
 	used            bool   // the client has subscribed or published on it
 	handshakeNumber int    // its place in the order of all handshakes, from 1; 0 before its first PONG was sent
 	gotPong         bool   // the first PONG was delivered
-	stale           bool   // the broker sent 'Stale Connection'
 	closedByProxy   bool   // the proxy closed the connection before the client did
 	delayed         bool   // a fault delayed its handshake
 	doomed          bool   // a fault has begun that will close the connection
 
+	staleAt      time.Time // when the broker sent 'Stale Connection'; zero if it has not
+	handshakeAt  time.Time // when its first PONG was sent
 	lastByte     time.Time // when the last byte from the client reached the broker
 	pingSent     time.Time // when the client sent the oldest PING without a PONG; zero if all were answered
 	lastMessage  time.Time // time of the last operation other than PING and PONG
 	clientClosed time.Time // when the client closed its side; zero if it has not
-	redialed     time.Time // when the client made another connection, and kept this stale one open; zero if it has not
+	redialed     time.Time // when the client dialed its silent broker again, and kept this connection open; zero if it has not
+	moved        time.Time // when the client had a working replacement, and kept this connection open; zero if it has none
 	ended        time.Time // when the connection was closed; zero if it is open
 
 	subs    map[string]*subscription // by sid
@@ -101,7 +103,9 @@ func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
 			r.pingSent = cmp.Or(r.pingSent, now)
 		}
 	case wire.Err:
-		r.stale = r.stale || d == FromBroker && strings.Contains(op.text, "Stale Connection")
+		if d == FromBroker && strings.Contains(op.text, "Stale Connection") {
+			r.staleAt = now
+		}
 	}
 }
 
@@ -178,39 +182,6 @@ func (r *record) countCovering(wanted string) (n int) {
 	return n
 }
 
-// covers reports whether a subscription to pattern receives all messages to wanted, which may have
-// wildcards, too. For example, orders.> covers orders.*, but orders.* does not cover orders.>.
-func covers(pattern, wanted string) bool {
-	for more := true; more; {
-		var p, w string // the next token of each subject
-		var moreWanted bool
-		p, pattern, more = subject.Cut(pattern)
-		w, wanted, moreWanted = subject.Cut(wanted)
-		switch {
-		case p == ">":
-			return true
-		case w == ">" || p != "*" && p != w || more != moreWanted:
-			return false
-		}
-	}
-	return true
-}
-
-// coverAll reports whether the subscriptions in subs receive all messages that those in required would
-// receive, in the same queue groups. subs must be sorted.
-func coverAll(subs, required []string) bool {
-	return !slices.ContainsFunc(required, func(other string) bool {
-		if _, same := slices.BinarySearch(subs, other); same {
-			return false
-		}
-		wanted, group, _ := strings.Cut(other, " ")
-		return !slices.ContainsFunc(subs, func(sub string) bool {
-			pattern, queue, _ := strings.Cut(sub, " ")
-			return queue == group && covers(pattern, wanted)
-		})
-	})
-}
-
 // subscriptions returns the subscriptions for which wanted returns true, sorted. It leaves out inboxes,
 // because a client may use other inboxes after a reconnect.
 func (r *record) subscriptions(wanted func(*subscription) bool) []string {
@@ -242,6 +213,42 @@ func (r *record) refusalText() string {
 // isClosed reports whether the connection was closed, from either side.
 func (r *record) isClosed() bool {
 	return r.closedByProxy || !r.clientClosed.IsZero() || !r.ended.IsZero()
+}
+
+// noticed reports whether the client or the broker has detected that the connection is stale.
+func (r *record) noticed() bool { return !r.detectedAt().IsZero() }
+
+// detectedAt is like noticedAt, but also counts the broker's 'Stale Connection'.
+func (r *record) detectedAt() time.Time { return earliest(r.noticedAt(), r.staleAt) }
+
+// noticedAt returns when the client closed the connection or made another one. It returns the zero time
+// if the client has done neither.
+func (r *record) noticedAt() time.Time { return earliest(r.redialed, r.moved, r.clientClosed) }
+
+// earliest returns the earliest time that is not zero, or the zero time.
+func earliest(times ...time.Time) (first time.Time) {
+	for _, t := range times {
+		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
+			first = t
+		}
+	}
+	return first
+}
+
+// readyAt returns when the connection had finished its handshake, and had those of its subscriptions that
+// cover one in required, which must be sorted.
+func (r *record) readyAt(required []string) time.Time {
+	at := r.handshakeAt
+	for _, sub := range r.subs {
+		if !sub.accepted.After(at) {
+			continue
+		}
+		_, isSame := slices.BinarySearch(required, sub.String())
+		if isSame || slices.ContainsFunc(required, sub.covers) {
+			at = sub.accepted
+		}
+	}
+	return at
 }
 
 // title returns the connection's id and name, for the timeline.

@@ -3,8 +3,11 @@ package faultproxy
 //vigil:pure
 
 import (
+	"slices"
 	"strings"
 	"time"
+
+	"vigil/internal/subject"
 )
 
 // subscription is a SUB of a client, until the client ends it.
@@ -19,6 +22,12 @@ type subscription struct {
 // String returns "subject", or "subject queuegroup".
 func (s *subscription) String() string { return strings.TrimSpace(s.subject + " " + s.queue) }
 
+// covers reports whether s receives all messages of another subscription, which has the form of String.
+func (s *subscription) covers(other string) bool {
+	wanted, group, _ := strings.Cut(other, " ")
+	return s.queue == group && covers(s.subject, wanted)
+}
+
 // isRefused reports whether the broker has refused or removed the subscription.
 func (s *subscription) isRefused() bool { return s.refusal != "" }
 
@@ -27,3 +36,36 @@ func (s *subscription) inEffect() bool { return !s.accepted.IsZero() && !s.isRef
 
 // mayBeInEffect is like inEffect, but also returns true while the broker's answer is outstanding.
 func (s *subscription) mayBeInEffect() bool { return !s.isRefused() }
+
+// covers reports whether a subscription to pattern receives all messages to wanted, which may have
+// wildcards, too. For example, orders.> covers orders.*, but orders.* does not cover orders.>.
+func covers(pattern, wanted string) bool {
+	for more := true; more; {
+		var p, w string // the next token of each subject
+		var moreWanted bool
+		p, pattern, more = subject.Cut(pattern)
+		w, wanted, moreWanted = subject.Cut(wanted)
+		switch {
+		case p == ">":
+			return true
+		case w == ">" || p != "*" && p != w || more != moreWanted:
+			return false
+		}
+	}
+	return true
+}
+
+// coverAll reports whether the subscriptions in subs receive all messages that those in required would
+// receive, in the same queue groups. subs must be sorted.
+func coverAll(subs, required []string) bool {
+	return !slices.ContainsFunc(required, func(other string) bool {
+		if _, same := slices.BinarySearch(subs, other); same {
+			return false
+		}
+		wanted, group, _ := strings.Cut(other, " ")
+		return !slices.ContainsFunc(subs, func(sub string) bool {
+			pattern, queue, _ := strings.Cut(sub, " ")
+			return queue == group && covers(pattern, wanted)
+		})
+	})
+}

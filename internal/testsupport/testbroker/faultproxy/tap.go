@@ -108,7 +108,7 @@ type partialMessage struct {
 	payload int          // bytes of the payload that have not arrived yet
 	end     string       // part of the final CR LF that has not arrived yet
 	shown   []byte       // the first payload bytes, for the text
-	sum     maphash.Hash // of subject and payload
+	sum     maphash.Hash // of the payload
 }
 
 var messageKinds = map[string]wire.Kind{"PUB": wire.Pub, "HPUB": wire.HPub, "MSG": wire.Msg, "HMSG": wire.HMsg}
@@ -137,7 +137,7 @@ func newPartial(line []byte) *partialMessage {
 	if len(words) > 0 {
 		m.op.Reply = words[0]
 	}
-	m.sum = newSum(string(m.op.Subject))
+	m.sum.SetSeed(seed)
 	return m
 }
 
@@ -184,7 +184,7 @@ type operation struct {
 	subject, sid string
 	queue        string // queue group of SUB
 	max          int64  // max_msgs of UNSUB
-	sum          uint64 // checksum of a message's subject and payload
+	sum          uint64 // checksum of a message's payload
 	arg          string // argument of INFO, CONNECT and -ERR
 	reply        string // reply subject of a message
 
@@ -221,7 +221,7 @@ func newOperation(op *wire.Op) operation {
 		}
 	case wire.Pub, wire.HPub, wire.Msg, wire.HMsg:
 		payload := op.Payload()
-		result.sum = sumOf(result.subject, payload)
+		result.sum = sumOf(payload)
 		text = append(text, result.subject)
 		if op.Kind == wire.Msg || op.Kind == wire.HMsg {
 			text = append(text, result.sid)
@@ -280,17 +280,5 @@ func clipTo(s string, limit int) string {
 
 var seed = maphash.MakeSeed()
 
-// sumOf returns a checksum by which a message is recognized when it is delivered.
-func sumOf(subject string, payload []byte) uint64 {
-	h := newSum(subject)
-	h.Write(payload)
-	return h.Sum64()
-}
-
-// newSum returns the hash for a message with that subject. The caller writes the payload to it.
-func newSum(subject string) (h maphash.Hash) {
-	h.SetSeed(seed)
-	h.WriteString(subject)
-	h.WriteByte(0)
-	return h
-}
+// sumOf returns the checksum of a payload.
+func sumOf(payload []byte) uint64 { return maphash.Bytes(seed, payload) }

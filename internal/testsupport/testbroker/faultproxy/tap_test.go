@@ -206,10 +206,40 @@ func TestSubscriptionsOfARecord(t *testing.T) {
 func TestTimelineIsBounded(t *testing.T) {
 	var l timeline
 	for i := range 3 * timelineLimit {
-		l.add(start, nil, fmt.Sprint(i))
+		l.add(event{at: start, text: fmt.Sprint(i)})
 	}
 	if len(l.events) > timelineLimit || len(l.events)+l.dropped != 3*timelineLimit {
 		t.Errorf("%d events are kept and %d dropped", len(l.events), l.dropped)
+	}
+}
+
+// A message with a mapped subject is recognized by its payload, unless another message could be meant.
+func TestMappedMessagesAreMatched(t *testing.T) {
+	for name, c := range map[string]struct {
+		payload, fromClient, fromBroker string
+		missed                          []int
+	}{
+		"mapped":                 {"x", "", "MSG new 1 1\r\nx\r\n", []int{1}},
+		"mapped and empty":       {"", "", "MSG new 1 0\r\n\r\n", []int{1}},
+		"to two subscribers":     {"x", "", "MSG new 1 1\r\nx\r\nMSG new 2 1\r\nx\r\n", []int{1}},
+		"not mapped, to two":     {"x", "", "MSG old 1 1\r\nx\r\nMSG old 2 1\r\nx\r\n", []int{1}},
+		"another payload":        {"x", "", "MSG new 1 1\r\ny\r\n", []int{1, 2}},
+		"published by a client":  {"x", "PUB new 1\r\nx\r\n", "MSG new 1 1\r\nx\r\n", []int{1, 2}},
+		"a status of the broker": {"", "", "HMSG reply 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", []int{1, 2}},
+	} {
+		var m messages
+		m.add("lost", []byte(c.payload))
+		m.add("old", []byte(c.payload))
+		toTap, fromTap := newTap(wire.FromClient), newTap(wire.FromBroker)
+		for _, op := range toTap.feed([]byte(c.fromClient)) {
+			m.markDelivered(ToBroker, &op)
+		}
+		for _, op := range fromTap.feed([]byte(c.fromBroker)) {
+			m.markDelivered(FromBroker, &op)
+		}
+		if got := m.missed(">"); !slices.Equal(got, c.missed) {
+			t.Errorf("%s: missed are %v, want %v", name, got, c.missed)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package faultproxy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,10 +14,10 @@ import (
 // timelineLimit is the maximum number of events.
 const timelineLimit = 1024
 
-// recentEvents is the number of events among which addOrCount looks for an equal one.
+// recentEvents is the number of events among which add looks for an equal one.
 const recentEvents = 16
 
-// timeline is a log of events, which error messages and Proxy.Timeline show. It is guarded by Proxy.mu.
+// timeline is a log of events, which error messages and Proxy.Timeline show. It is guarded by Cluster.mu.
 type timeline struct {
 	events  []event
 	dropped int // number of events that were removed, because there were too many
@@ -25,26 +26,24 @@ type timeline struct {
 // event is an entry of the timeline. Equal events of one connection in a row are one entry.
 type event struct {
 	at, last time.Time // of the first and the last of equal events
+	server   string    // the name of the broker
 	rec      *record   // the connection, or nil for an event of the broker
 	text     string
 	times    int  // number of equal events, at least 1
 	traffic  bool // an operation of the protocol, such as PING
 }
 
-// add adds an event that is not an operation of the protocol.
-func (t *timeline) add(now time.Time, rec *record, text string) { t.addOrCount(now, rec, text, false) }
-
-// addOrCount adds an event. But if the last event of the same connection is equal, addOrCount only
+// add adds an event that has happened once. But if the last event of the same connection is equal, add only
 // increases that event's count. It looks for this event among the last recentEvents.
-func (t *timeline) addOrCount(now time.Time, rec *record, text string, traffic bool) {
+func (t *timeline) add(next event) {
 	for i := len(t.events) - 1; i >= 0 && i >= len(t.events)-recentEvents; i-- {
 		e := &t.events[i]
-		if e.rec != rec {
+		if e.rec != next.rec {
 			continue
 		}
-		if e.text == text && rec != nil {
+		if e.text == next.text && next.rec != nil {
 			e.times++
-			e.last = now
+			e.last = next.at
 			return
 		}
 		break
@@ -52,7 +51,9 @@ func (t *timeline) addOrCount(now time.Time, rec *record, text string, traffic b
 	if len(t.events) == timelineLimit {
 		t.shorten()
 	}
-	t.events = append(t.events, event{at: now, last: now, rec: rec, text: text, times: 1, traffic: traffic})
+	next.last = next.at
+	next.times = 1
+	t.events = append(t.events, next)
 }
 
 // shorten makes space for new events. From the older half of the events it removes the operations of the
@@ -149,7 +150,7 @@ func (t *timeline) write(b *strings.Builder, now time.Time, formatTime func(time
 		fmt.Fprintf(b, "           … %d earlier events are left out\n", t.dropped)
 	}
 	for _, e := range t.events {
-		name := "broker"
+		name := cmp.Or(e.server, "broker")
 		if e.rec != nil {
 			name = e.rec.title()
 		}

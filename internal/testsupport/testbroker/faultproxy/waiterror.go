@@ -34,12 +34,14 @@ func (p *Proxy) errorLocked(text string, conns []*record, err error) error {
 	return &WaitError{Text: text, Brief: p.briefLocked(conns), Timeline: p.timelineLocked(), Err: err}
 }
 
-// Reported reports whether a method has already returned a [WaitError], which contains the
-// timeline.
-func (p *Proxy) Reported() bool {
+// MarkReported is called to log the latest events of a failed test only once. It returns false if it was
+// called before in the cluster, or if a method has returned a [WaitError], which contains these events.
+func (p *Proxy) MarkReported() (isFirst bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.reported
+	isFirst = !p.reported
+	p.reported = true
+	return isFirst
 }
 
 // Brief returns a summary for a failed test: the messages of Publish that were sent to no client, the
@@ -55,7 +57,7 @@ func (p *Proxy) Brief() string {
 	slices.SortStableFunc(conns, func(a, b *record) int { return b.lastByte.Compare(a.lastByte) })
 	brief := p.briefLocked(conns)
 	if missed := p.messages.missed(">"); len(missed) > 0 {
-		first := p.messages.list[missed[0]-p.messages.first].subject
+		first := p.messages.at(missed[0]).subject
 		which := "message %s of Publish, to %s, was sent to no client"
 		if len(missed) > 1 {
 			which = "messages %s of Publish, the first to %s, were sent to no client"
@@ -194,7 +196,7 @@ func (p *Proxy) obstacleLocked() string {
 }
 
 // explainMissing names the missing connections, each with the reason why it was not replaced. missing and
-// free are the results of missingLocked.
+// free are the results of matchLocked.
 func explainMissing(missing, free []lostConn) string {
 	are := "are"
 	if len(missing) == 1 {
@@ -206,7 +208,7 @@ func explainMissing(missing, free []lostConn) string {
 // reason explains why a lost connection was not replaced. free are the working connections that
 // replace no lost one.
 func (l lostConn) reason(free []lostConn) string {
-	if !l.isClosed() {
+	if !l.isClosed() && !l.noticed() {
 		return "still has its old connection, on which nothing arrives"
 	}
 	if i := slices.IndexFunc(free, func(w lostConn) bool { return w.name == l.name }); i >= 0 {

@@ -1,0 +1,96 @@
+package faultproxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"vigil/internal/humantime"
+)
+
+// Reconnect has the durations of a reconnect.
+type Reconnect struct {
+	// Fault is the fault, as in the timeline.
+	Fault string
+	// Noticed is the time from the fault until the client closed the old connection, or made
+	// another one. If several clients are affected, it is the time of the slowest one.
+	//
+	// It is 0 if the client kept its connection. It is also 0 if the time is unknown, because the
+	// proxy closed the connection first (Kill, Reset, Restart), or because the kernel drops the
+	// client's packets.
+	Noticed time.Duration
+	// Back is the time from the fault until the client had a working connection, and all its
+	// subscriptions were in effect again. Subscriptions to inboxes are ignored.
+	Back time.Duration
+}
+
+// AwaitReconnect waits until the clients that the last fault affected are connected again, with the same
+// subscriptions as before. If name is not "", it waits only for the client with that name. A client that
+// has kept its connection during Freeze or BlackHole counts as connected again when all data that was
+// held back has arrived. The result has the times of the slowest client.
+//
+// If limit is not 0, and the clients have moved to other servers because this one is still down, they must
+// have done so within limit after the fault.
+func (p *Proxy) AwaitReconnect(ctx context.Context, name string, limit time.Duration) (Reconnect, error) {
+	p.mu.Lock()
+	a := p.lastFault
+	p.mu.Unlock()
+	if a == nil {
+		return Reconnect{}, errors.New("await reconnect: there was no fault yet while a client was connected")
+	}
+	lost := withFault(a.expected, name)
+	if len(lost) == 0 {
+		return Reconnect{}, fmt.Errorf("await reconnect: no client named %q was connected at %s", name, a.text)
+	}
+	var m matching
+	checks := 0
+	err := p.await(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {
+		checks++
+		m = p.matchLocked(a, name)
+		return len(m.missing) == 0
+	}, func() (string, []*record) {
+		p.matchMovesLocked()
+		return explainMissing(m.missing, m.free) + p.obstacleLocked(), affectedRecords(m.missing, m.free)
+	})
+	backAt := time.Now()
+	if err == nil {
+		err = p.awaitInterest(ctx)
+	}
+	if err != nil {
+		return Reconnect{}, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if checks == 1 { // the clients were back before the call
+		backAt = p.backAtLocked(a, m, name)
+	}
+	r := Reconnect{Fault: a.text, Back: backAt.Sub(a.at)}
+	p.matchMovesLocked()
+	for _, l := range lost {
+		if at := l.noticedAt(); !at.IsZero() {
+			r.Noticed = max(r.Noticed, at.Sub(l.fault.at))
+		}
+	}
+	if limit > 0 && r.Back > limit && a == p.ownFault && p.backend == nil {
+		text := fmt.Sprintf("await reconnect: %s needed %s after %s, and the limit is %s", clientsText(len(lost), name), humantime.Seconds(r.Back), a.name, limit)
+		return Reconnect{}, p.errorLocked(text, recordsOf(lost), nil)
+	}
+	return r, nil
+}
+
+// backAtLocked returns since when the affected connections in m work again, or are replaced. If name is not
+// "", only those of the client with that name count.
+func (p *Proxy) backAtLocked(a *affectedConns, m matching, name string) time.Time {
+	released := make(map[*record]time.Time)
+	for c := range p.conns {
+		released[c.rec] = c.releasedAt
+	}
+	at := a.at
+	for _, pair := range m.pairs {
+		if pair.wanted.fault != nil && (name == "" || pair.wanted.name == name) {
+			at = latest(at, latest(pair.readyAt(), released[pair.working.record]))
+		}
+	}
+	return at
+}
