@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,10 +27,7 @@ func TestBystanderOfAFanOut(t *testing.T) {
 		t.Skip("there is one processor, which passes the message on")
 	}
 	const subscribers, tries = 4000, 3
-	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || limit.Cur < 2*subscribers+100 {
-		t.Skipf("%d descriptors are too few (error %v)", limit.Cur, err)
-	}
+	testenv.NeedDescriptors(t, 2*subscribers)
 	b := startTest(t, Config{})
 	for range subscribers {
 		conn := rawConn(t, b)

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testsupport/testenv"
+
 	"vigil/internal/wire"
 )
 
@@ -22,6 +24,7 @@ import (
 func TestHerdThatGivesUp(t *testing.T) {
 	t.Parallel()
 	const herd, givesUp = 1000, 2
+	testenv.NeedDescriptors(t, herd)
 	if n := backlog(t); n < (1+givesUp)*herd {
 		t.Skipf("the system lets only %d connections wait", n)
 	}

@@ -14,6 +14,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"strconv"
 	"testing"
 	"time"
@@ -91,6 +92,16 @@ func NeedHosts(t testing.TB, reason error) {
 func NeedPrivilege(t testing.TB, reason error) {
 	t.Helper()
 	need(t, "VIGIL_REQUIRE_PRIVILEGES", reason)
+}
+
+// NeedPrograms skips a test if one of these programs is not in the PATH.
+func NeedPrograms(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			t.Skipf("UNSUPPORTED: %v", err)
+		}
+	}
 }
 
 // need skips the test if reason is not nil, or fails it if the environment variable requireEnv is set.
