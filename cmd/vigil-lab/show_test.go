@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // The progress line fits into the terminal.
@@ -30,6 +32,7 @@ func TestBar(t *testing.T) {
 
 // Environment variables may come before a program, as in a shell.
 func TestProgramWithVariables(t *testing.T) {
+	testenv.NeedPrograms(t, "ls")
 	var f matrixFlags
 	f.Programs = []string{"DEBUG=1 my-consumer {url}", "ls"}
 	if err := f.checkPrograms(); err != nil || f.Programs[0] != "env DEBUG=1 my-consumer {url}" || f.Programs[1] != "ls" {

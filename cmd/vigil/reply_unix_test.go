@@ -47,6 +47,7 @@ func sendRequests(t *testing.T, url, subject string, requests ...string) (answer
 
 // After a signal, the command still answers all requests that the broker has delivered.
 func TestReplyFinishes(t *testing.T) {
+	testenv.NeedPrograms(t, "sleep", "cat")
 	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
 		for subject, tc := range map[string]struct {
@@ -80,6 +81,7 @@ func TestReplyFinishes(t *testing.T) {
 // At a terminal, SIGINT goes to the whole process group. It must not end the command that answers a
 // request. A second signal ends everything at once, with the processes that the command has started.
 func TestReplyAtATerminal(t *testing.T) {
+	testenv.NeedPrograms(t, "sleep")
 	t.Parallel()
 	b := runBroker(t, "-p", "-1")
 	c := startWith(t, &syscall.SysProcAttr{Setpgid: true}, nil, nil, "reply", "-s", b.url, "work", "--command", "read n; echo began $n >&2; [ $n = warm ] || sleep $n; echo done $n")

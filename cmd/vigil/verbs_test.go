@@ -181,6 +181,7 @@ func answerThrice(t *testing.T, url, subject string) {
 }
 
 func TestSub(t *testing.T) {
+	testenv.NeedPrograms(t, "cat")
 	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
 		text := start(t, nil, "", "sub", "-s", url, "a.*", "b.>", "warm")
@@ -220,6 +221,7 @@ func TestSub(t *testing.T) {
 }
 
 func TestReqAndReply(t *testing.T) {
+	testenv.NeedPrograms(t, "tr")
 	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
 		start(t, nil, "", "reply", "-s", url, "const", "no {n} of {{Count}}", "-H", "From: me")

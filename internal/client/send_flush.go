@@ -99,7 +99,9 @@ func (tx *sender) unconfirmedLost() connection.Tally {
 func (tx *sender) unsettled() bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	return tx.established() && !tx.closing || tx.out.tally.Messages > 0
+	isConnected := tx.established() && !tx.closing
+	willResend := tx.cfg.Resend && tx.own != nil && tx.own.tracker.unconfirmed().Messages > 0 // from a stale connection
+	return isConnected || willResend || tx.out.tally.Messages > 0
 }
 
 // AwaitWritten waits until the kernel has all messages that were published before. The kernel sends them even if the

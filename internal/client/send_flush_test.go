@@ -37,3 +37,19 @@ func TestWritten(t *testing.T) {
 		r.peer.start()
 	})
 }
+
+// With Resend, the messages on a stale connection are not lost: the next connection sends them.
+func TestSettleWaitsForResend(t *testing.T) {
+	bubble(t, Config{Resend: true, KeepUnconfirmed: minKeep}, func(r *rig) {
+		r.net.Vanish(address)
+		r.publish("1")
+		time.AfterFunc(5*time.Second, func() { r.peer.start() })
+		if err := r.client.Settle(t.Context()); err != nil {
+			t.Errorf("Settle: %v", err)
+		}
+		time.Sleep(10 * time.Second)
+		if got, _ := r.peer.conn(1).payloads(); len(got) != 1 {
+			t.Errorf("the next connection has sent %q", got)
+		}
+	})
+}

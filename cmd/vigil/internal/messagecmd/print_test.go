@@ -17,6 +17,7 @@ import (
 
 // Each output format.
 func TestPrinter(t *testing.T) {
+	testenv.NeedPrograms(t, "tr")
 	messages := []*subscriber.Msg{
 		{Subject: "a.b", Reply: "r", Header: subscriber.Header{"B": {"2"}, "A": {"1", "x\x1b"}}, Data: []byte("one\x1b[2J\n")},
 		{Subject: "a.c", Data: []byte("two\u009b")},
