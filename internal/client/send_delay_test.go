@@ -55,7 +55,7 @@ func TestWaitAfterRestart(t *testing.T) {
 			bubble(t, tc.cfg, func(r *rig) {
 				r.stop()
 				for _, m := range tc.queued {
-					if err := r.client.Publish(t.Context(), m.subject, m.reply, nil, []byte("x")); err != nil {
+					if err := r.client.Publish(r.t.Context(), m.subject, m.reply, nil, []byte("x")); err != nil {
 						t.Fatal(err)
 					}
 				}

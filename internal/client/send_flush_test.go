@@ -44,7 +44,7 @@ func TestSettleWaitsForResend(t *testing.T) {
 		r.net.Vanish(address)
 		r.publish("1")
 		time.AfterFunc(5*time.Second, func() { r.peer.start() })
-		if err := r.client.Settle(t.Context()); err != nil {
+		if err := r.client.Settle(r.t.Context()); err != nil {
 			t.Errorf("Settle: %v", err)
 		}
 		time.Sleep(10 * time.Second)
