@@ -93,11 +93,6 @@ func (p *Proxy) hitLocked(name string) []lostConn {
 	return hit
 }
 
-// silentLocked reports whether the broker is silent for all clients, also for new ones.
-func (p *Proxy) silentLocked() bool {
-	return p.backend == nil || p.brokerFaults.frozen || p.brokerFaults.blackHole != 0
-}
-
 // connectedSinceLocked reports whether any client has connected to this broker since the fault a.
 func (p *Proxy) connectedSinceLocked(a *affectedConns) bool {
 	return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return r.server == p.name && r.handshakeNumber > a.handshakes && r.gotPong })

@@ -2,7 +2,6 @@ package faultproxy
 
 import (
 	"errors"
-	"fmt"
 	"net"
 )
 
@@ -28,9 +27,6 @@ type Config struct {
 	// Linux.
 	DropPackets bool
 }
-
-// loopback returns the address of a port on 127.0.0.1.
-func loopback(port uint16) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // Login is a user and password, or a token.
 type Login struct{ User, Password, Token string }

@@ -61,18 +61,6 @@ func (s Scope) has(c *conn) bool {
 // faults such as Latency do not return it, because they also affect later connections.
 var ErrNoClient = errors.New("no such client is connected")
 
-// impact is the effect of a fault on connections. A fault with impactCloseConns or impactVanish affects only
-// existing connections, so it fails if its scope has none.
-type impact uint8
-
-const (
-	impactNone       impact = iota // no client needs to reconnect
-	impactHoldsData                // data is held back; clients may reconnect, or keep their connections
-	impactReconnect                // the broker closes connections later, and their clients reconnect
-	impactCloseConns               // existing connections are closed
-	impactVanish                   // existing connections are lost, but clients get no FIN or RST
-)
-
 // startFaultLocked adds a fault to the timeline and records the connections that it affects. text is the
 // fault's name, optionally followed by a colon and details.
 func (p *Proxy) startFaultLocked(s Scope, text string, effect impact) error {

@@ -12,6 +12,18 @@ import (
 // This file decides which of the connections that a fault has affected must be replaced by their
 // clients, and which connections replace them. It does no I/O and takes no locks.
 
+// impact is the effect of a fault on connections. A fault with impactCloseConns or impactVanish affects only
+// existing connections, so it fails if its scope has none.
+type impact uint8
+
+const (
+	impactNone       impact = iota // no client needs to reconnect
+	impactHoldsData                // data is held back; clients may reconnect, or keep their connections
+	impactReconnect                // the broker closes connections later, and their clients reconnect
+	impactCloseConns               // existing connections are closed
+	impactVanish                   // existing connections are lost, but clients get no FIN or RST
+)
+
 // faultEffect is a fault that affected clients.
 type faultEffect struct {
 	at     time.Time

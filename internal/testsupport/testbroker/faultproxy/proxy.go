@@ -21,8 +21,6 @@ const (
 	maxEnded = 256
 	// maxTranscripts is the maximum number of connections in one Transcript.
 	maxTranscripts = 32
-	// acceptPause is the wait after a failed accept. There may be no free file descriptors.
-	acceptPause = 10 * time.Millisecond
 	// memoryAddress is the address of a proxy that has no socket (Config.InMemory).
 	memoryAddress = "broker:4222"
 )
@@ -133,6 +131,11 @@ func (p *Proxy) Running() (running bool, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.backend != nil && !p.lameDuck, p.changed
+}
+
+// silentLocked reports whether the broker is silent for all clients, also for new ones.
+func (p *Proxy) silentLocked() bool {
+	return p.backend == nil || p.brokerFaults.frozen || p.brokerFaults.blackHole != 0
 }
 
 // URL returns the URL for clients: tls:// with TLS, nats:// without. With Config.InMemory there is no

@@ -12,14 +12,8 @@ import (
 	"vigil/internal/wire"
 )
 
-const (
-	// recordHead is how many of a connection's first operations are kept, and recordTail how many of
-	// its last ones.
-	recordHead = 32
-	recordTail = 224
-	// recordSubs is the maximum number of subscriptions that are remembered for one connection.
-	recordSubs = 1 << 16
-)
+// recordSubs is the maximum number of subscriptions that are remembered for one connection.
+const recordSubs = 1 << 16
 
 // record is the history of one connection. It is kept after the connection has ended. It is guarded by
 // Cluster.mu.
@@ -55,22 +49,12 @@ type record struct {
 	pings   pingQueue
 	inboxes inboxPrefixes // shared by all connections
 
-	head, tail []line // the transcript: the first and the last operations
-	omitted    int    // number of lines that were dropped between head and tail
-}
-
-// line is a line of a transcript: an operation, or several equal ones in a row.
-type line struct {
-	at    time.Time // of the first one
-	to    Direction
-	kind  wire.Kind
-	text  string
-	times int // how often the operation was repeated in a row, at least 1
+	lines transcript
 }
 
 // beforeSend records an operation that is about to be sent.
 func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
-	r.addLine(line{at: now, to: d, kind: op.kind, text: op.text, times: 1})
+	r.lines.add(line{at: now, to: d, kind: op.kind, text: op.text, times: 1})
 	if op.kind != wire.Ping && op.kind != wire.Pong {
 		r.lastMessage = now
 	}
@@ -147,28 +131,6 @@ func (r *record) afterDelivery(d Direction, op *operation) {
 	}
 	if sub != nil && sub.limit > 0 && sub.received >= sub.limit {
 		delete(r.subs, op.sid)
-	}
-}
-
-// addLine adds a line to the transcript. If l repeats the last line, only the count is increased.
-func (r *record) addLine(l line) {
-	last := r.tail
-	if len(last) == 0 {
-		last = r.head
-	}
-	if n := len(last); n > 0 && last[n-1].to == l.to && last[n-1].text == l.text {
-		last[n-1].times++
-		return
-	}
-	switch {
-	case len(r.head) < recordHead:
-		r.head = append(r.head, l)
-	case len(r.tail) < recordTail:
-		r.tail = append(r.tail, l)
-	default:
-		copy(r.tail, r.tail[1:])
-		r.tail[recordTail-1] = l
-		r.omitted++
 	}
 }
 
@@ -261,42 +223,7 @@ func (r *record) title() string {
 
 // transcript returns the operations that were sent on the connection. formatTime formats their times.
 func (r *record) transcript(formatTime func(time.Time) string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "client %s from %s\n", r.title(), r.remote)
-	writeLines(&b, r.head, maxOpText+len("…"), formatTime)
-	if r.omitted > 0 {
-		fmt.Fprintf(&b, "           … %d more\n", r.omitted)
-	}
-	writeLines(&b, r.tail, maxOpText+len("…"), formatTime)
-	return b.String()
-}
-
-// excerpt returns the last operations except INFO and CONNECT, each shortened to briefWidth. formatTime
-// formats their times.
-func (r *record) excerpt(formatTime func(time.Time) string) string {
-	last := slices.DeleteFunc(slices.Concat(r.head, r.tail), func(l line) bool { return l.kind == wire.Info || l.kind == wire.Connect })
-	last = last[max(0, len(last)-briefLines):]
-	if len(last) == 0 {
-		return "           nothing\n"
-	}
-	var b strings.Builder
-	writeLines(&b, last, briefWidth, formatTime)
-	return b.String()
-}
-
-// writeLines writes operations, each with at most width bytes.
-func writeLines(b *strings.Builder, lines []line, width int, formatTime func(time.Time) string) {
-	for _, l := range lines {
-		arrow := "<" // to the client
-		if l.to == ToBroker {
-			arrow = ">"
-		}
-		fmt.Fprintf(b, "%s  %s %s", formatTime(l.at), arrow, clipTo(l.text, width))
-		if l.times > 1 {
-			fmt.Fprintf(b, "  (%d times)", l.times)
-		}
-		b.WriteByte('\n')
-	}
+	return fmt.Sprintf("client %s from %s\n%s", r.title(), r.remote, r.lines.text(formatTime))
 }
 
 // decimal formats a number.

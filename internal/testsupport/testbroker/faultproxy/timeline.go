@@ -14,6 +14,9 @@ import (
 // timelineLimit is the maximum number of events.
 const timelineLimit = 1024
 
+// briefEvents is the maximum number of events that brief returns.
+const briefEvents = 16
+
 // recentEvents is the number of events among which add looks for an equal one.
 const recentEvents = 16
 
@@ -135,6 +138,26 @@ func (r *record) sinceLastByte(now time.Time) string {
 		return ", and had never sent anything"
 	}
 	return fmt.Sprintf(", %s after its last data", humantime.Seconds(now.Sub(r.lastByte)))
+}
+
+// subsText returns a text such as "subscribed to orders.*, jobs in queue group workers".
+func subsText(subs []string) string {
+	if len(subs) == 0 {
+		return "subscribed to nothing"
+	}
+	const maxSubs = 8
+	var parts []string
+	for _, sub := range subs[:min(len(subs), maxSubs)] {
+		pattern, queue, grouped := strings.Cut(sub, " ")
+		if grouped {
+			pattern += " in queue group " + queue
+		}
+		parts = append(parts, pattern)
+	}
+	if more := len(subs) - maxSubs; more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	return clip("subscribed to " + strings.Join(parts, ", "))
 }
 
 // allSubsText describes the subscriptions, also those to inboxes.

@@ -67,13 +67,8 @@ func (p *Proxy) Brief() string {
 	return brief
 }
 
-// Limits of WaitError.Brief.
-const (
-	briefEvents = 16  // events of the timeline
-	briefConns  = 3   // connections whose operations it contains
-	briefLines  = 8   // operations of each connection
-	briefWidth  = 100 // bytes of each operation
-)
+// briefConns is the number of connections whose operations WaitError.Brief contains.
+const briefConns = 3
 
 // maxListed is the maximum number of items that joinSome lists.
 const maxListed = 4
@@ -95,7 +90,7 @@ func (p *Proxy) briefLocked(conns []*record) string {
 	brief := p.timeline.brief(from)
 	p.writeLocked(&b, &brief, func(r *record) bool { return slices.Contains(conns, r) })
 	for _, r := range conns[:min(len(conns), briefConns)] {
-		fmt.Fprintf(&b, "last operations of %s, > to the broker, < to the client:\n%s", r.describe(), r.excerpt(p.sinceStart))
+		fmt.Fprintf(&b, "last operations of %s, > to the broker, < to the client:\n%s", r.describe(), r.lines.excerpt(p.sinceStart))
 	}
 	return strings.TrimSuffix(b.String(), "\n")
 }
@@ -146,26 +141,6 @@ func (r *record) describeSubscribed() string {
 
 // String names the connection and its subscriptions.
 func (l lostConn) String() string { return l.describe() + ", " + subsText(l.subs) }
-
-// subsText returns a text such as "subscribed to orders.*, jobs in queue group workers".
-func subsText(subs []string) string {
-	if len(subs) == 0 {
-		return "subscribed to nothing"
-	}
-	const maxSubs = 8
-	var parts []string
-	for _, sub := range subs[:min(len(subs), maxSubs)] {
-		pattern, queue, grouped := strings.Cut(sub, " ")
-		if grouped {
-			pattern += " in queue group " + queue
-		}
-		parts = append(parts, pattern)
-	}
-	if more := len(subs) - maxSubs; more > 0 {
-		parts = append(parts, fmt.Sprintf("and %d more", more))
-	}
-	return clip("subscribed to " + strings.Join(parts, ", "))
-}
 
 // recordsOf returns the records of the connections.
 func recordsOf(all []lostConn) (records []*record) {
