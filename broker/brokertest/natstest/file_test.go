@@ -3,14 +3,18 @@ package natstest_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 
+	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nkeys"
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
@@ -100,6 +104,118 @@ func TestFile(t *testing.T) {
 	}
 }
 
+// inDir writes files into a new directory, and returns the name of its nats.conf.
+func inDir(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		file := filepath.Join(dir, name)
+		testenv.Must(t, os.MkdirAll(filepath.Dir(file), 0o700))
+		write(t, file, text)
+	}
+	return filepath.Join(dir, "nats.conf")
+}
+
+func TestLoginsOfAFileStay(t *testing.T) {
+	t.Parallel()
+	key := testenv.MustGet[nkeys.KeyPair](t)(nkeys.CreateUser())
+	public := testenv.MustGet[string](t)(key.PublicKey())
+	user := nats.UserInfo("ann", "right")
+	for conf, login := range map[string]nats.Option{
+		`authorization { token: right }`:                                                            nats.Token("right"),
+		`authorization { user: ann, password: right }`:                                              user,
+		`accounts { A { users: [{user: ann, pass: right}] } }`:                                      user,
+		`authorization { users: [{user: ann, pass: right, allowed_connection_types: [STANDARD]}] }`: user,
+		`authorization { users: [{nkey: ` + public + `}] }`:                                         nats.Nkey(public, key.Sign),
+	} {
+		for _, kit := range []brokertest.Config{{}, {Token: "wrong"}, {User: "ann", Password: "wrong"}} {
+			b := natstest.Start(t, natstest.Config{File: inDir(t, map[string]string{"nats.conf": conf}), Config: kit})
+			if nc, err := natsserver.Connect(b.URL(), nats.Token(kit.Token), nats.UserInfo(kit.User, kit.Password)); err == nil {
+				nc.Close()
+				t.Errorf("%s admits the login of %+v", conf, kit)
+			}
+			testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), login)).Close()
+		}
+	}
+}
+
+// The certificates, variables and included files of ignored settings need not exist. All others work.
+func TestFileOfAnotherMachine(t *testing.T) {
+	t.Parallel()
+	const conf = `{
+  server_name: $NATSTEST_POD
+  ROUTE_PASSWORD: $NATSTEST_SECRET
+  KEYS = { cert_file: /absent/cert.pem, key_file: /absent/key.pem }
+  LIMIT: 2KB
+  max_payload: $LIMIT
+  TLS: $KEYS
+  https: 8222
+  ocsp: true
+  cluster { port: $NATSTEST_PORT, tls: $KEYS, authorization { user: r, password: $ROUTE_PASSWORD } }
+  gateway { include absent/gateways.conf }
+  leafnodes { remotes: [{ url: $NATSTEST_HUB, credentials: /absent/leaf.creds }] }
+  mqtt { port: 1883, tls: $KEYS }
+  jetstream { store_dir: $NATSTEST_DIR, key: $NATSTEST_KEY, domain: shop, max_file_store: 100TB }
+  authorization { include "logins/users.conf" }
+}`
+	const users = `
+READER = { publish: { deny: ">" } }
+timeout: 30.0
+users: [{ user: ann, password: "a\"b\\c $d", permissions: $READER }]
+include ../more.conf`
+	file := inDir(t, map[string]string{"nats.conf": conf, "logins/users.conf": users, "more.conf": "default_permissions {}"})
+	b := natstest.Start(t, natstest.Config{File: file})
+	refused := make(chan error, 1)
+	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), nats.UserInfo("ann", `a"b\c $d`),
+		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err })))
+	defer nc.Close()
+	if domain := natstest.Server(t, b).JetStreamConfig().Domain; nc.MaxPayload() != 2048 || domain != "shop" {
+		t.Errorf("the payload is limited to %d bytes, and the domain is %q", nc.MaxPayload(), domain)
+	}
+	testenv.Must(t, nc.Publish("a", nil))
+	if err := testenv.Await(t, "the refusal", refused); !errors.Is(err, nats.ErrPermissionViolation) {
+		t.Error(err)
+	}
+}
+
+// A resolver gets its accounts from the file, or from a copy of its directory.
+func TestResolverOfAFile(t *testing.T) {
+	t.Parallel()
+	newKey := func(create func() (nkeys.KeyPair, error)) (nkeys.KeyPair, string) {
+		key := testenv.MustGet[nkeys.KeyPair](t)(create())
+		return key, testenv.MustGet[string](t)(key.PublicKey())
+	}
+	must := testenv.MustGet[string](t)
+	operatorKey, operator := newKey(nkeys.CreateOperator)
+	_, system := newKey(nkeys.CreateAccount)
+	accountKey, account := newKey(nkeys.CreateAccount)
+	userKey, user := newKey(nkeys.CreateUser)
+	web := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the server has requested %s", r.URL) }))
+	t.Cleanup(web.Close)
+	claims := jwt.NewOperatorClaims(operator)
+	claims.SystemAccount = system
+	claims.AccountServerURL = web.URL
+	accountJWT := must(jwt.NewAccountClaims(account).Encode(operatorKey))
+	common := fmt.Sprintf("operator: %s\nresolver_preload { %s: %s", must(claims.Encode(operatorKey)), system, must(jwt.NewAccountClaims(system).Encode(operatorKey)))
+	preloaded := fmt.Sprintf("%s, %s: %s }\n", common, account, accountJWT)
+	stored := filepath.Dir(inDir(t, map[string]string{account + ".jwt": accountJWT}))
+	login := nats.UserJWTAndSeed(must(jwt.NewUserClaims(user).Encode(accountKey)), string(testenv.MustGet[[]byte](t)(userKey.Seed())))
+
+	for _, conf := range []string{
+		preloaded,
+		preloaded + fmt.Sprintf("resolver: URL(%s/)\nresolver_tls { ca_file: /absent/ca.pem }", web.URL),
+		preloaded + fmt.Sprintf("resolver { type: full, dir: %q }", filepath.Join(stored, "absent")),
+		common + fmt.Sprintf(" }\nresolver { type: full, dir: %q }", stored),
+	} {
+		b := natstest.Start(t, natstest.Config{File: inDir(t, map[string]string{"nats.conf": conf})})
+		b.Restart(t)
+		testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), login)).Close()
+	}
+	if files, err := os.ReadDir(stored); len(files) != 1 || err != nil {
+		t.Errorf("the resolver's directory has %v, %v", files, err)
+	}
+}
+
 // failing is a testing.TB that records an error and does not fail the test.
 type failing struct {
 	testing.TB
@@ -111,17 +227,28 @@ func (f *failing) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// An invalid file fails the test with the error of nats-server.
+// An invalid file fails the test, with the place of the mistake. So does a file that lacks a part of its logins.
 func TestWrongFile(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "nats.conf")
-	write(t, file, "max_payload: many")
-	r := &failing{TB: t}
-	done := make(chan struct{})
-	go func() { // ends when Start fails
-		defer close(done)
-		natstest.Start(r, natstest.Config{File: file})
-	}()
-	if <-done; !strings.Contains(r.text, "Config.File: "+file+":1:") {
-		t.Errorf("got %q", r.text)
+	for conf, want := range map[string]string{
+		"max_payload: many":                          "nats.conf:1:",
+		"port: $NATSTEST_PORT\n\nmax_payloud: 5":     `nats.conf:3: unknown field "max_payloud"`,
+		"\ninclude other.conf":                       "other.conf:2: unknown field",
+		"a: [":                                       "nats.conf: Parse error on line 1",
+		"\nauthorization { token: $NATSTEST_TOKEN }": "nats.conf:2: the test needs the environment variable NATSTEST_TOKEN",
+		"authorization { include absent.conf }":      "absent.conf:1: the test needs this file",
+		"include " + strings.Repeat("../", 99) + "x": "leads above the root directory",
+		"authorization { token: $NATSTEST_TOKEN }\ncluster { authorization: $authorization }": "NATSTEST_TOKEN",
+	} {
+		file := inDir(t, map[string]string{"nats.conf": conf, "other.conf": "\nunknown: 1"})
+		r := &failing{TB: t}
+		done := make(chan struct{})
+		go func() { // ends when Start fails
+			defer close(done)
+			natstest.Start(r, natstest.Config{File: file})
+		}()
+		<-done
+		if !strings.Contains(r.text, "Config.File: "+filepath.Dir(file)) || !strings.Contains(r.text, want) {
+			t.Errorf("%q: got %q, want %q", conf, r.text, want)
+		}
 	}
 }

@@ -31,10 +31,15 @@ type Config struct {
 	JetStream bool
 
 	// File is the name of a nats-server configuration file. You can use the file of your production
-	// server. Its accounts, permissions and limits are used. Settings that would affect anything
-	// outside of the test are ignored: ports, TLS, routes, gateways, leaf nodes, the JetStream
-	// directory and the PID file. If the file has logins, set User and Password, or Token, to one of
-	// them: Publish uses it.
+	// server. Its accounts, logins, permissions and limits are used.
+	//
+	// Settings that name anything outside of the test are ignored: ports, TLS, routes, gateways, leaf nodes,
+	// WebSocket, MQTT, logs, the PID file, and JetStream's directory and encryption. Their files and
+	// environment variables need not exist. So client certificates are no login here. A resolver knows the
+	// accounts of resolver_preload, and copies of those in its directory; its URL is not used.
+	//
+	// If the file has a login, clients must use it. User and Password, or Token, are then only for Publish:
+	// set them to a login of the file. Publish cannot log in with an NKey or a JWT.
 	File string
 
 	// Server, if set, is called before each start and can change the options of nats-server, except

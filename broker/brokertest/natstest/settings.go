@@ -14,7 +14,7 @@ import (
 // settings creates the options of a nats-server. It is used for each start and reload of the server.
 type settings struct {
 	Config
-	dir  string                // the JetStream directory
+	dir  string                // for JetStream, and for the files of readFile
 	join func(*server.Options) // sets the options for the cluster
 
 	mu      sync.Mutex
@@ -37,12 +37,12 @@ func (s *settings) options(addr net.Addr) (*server.Options, error) {
 	o := &server.Options{}
 	if s.File != "" {
 		var err error
-		if o, err = server.ProcessConfigFile(s.File); err != nil {
+		if o, err = readFile(s.File, s.dir); err != nil {
 			return nil, fmt.Errorf("natstest: Config.File: %w", err)
 		}
-		isolate(o)
+		allowInProcess(o)
 	}
-	if o.Users == nil && o.Nkeys == nil && o.TrustedOperators == nil {
+	if !hasLogin(o) {
 		if (s.User == "") != (s.Password == "") {
 			return nil, errors.New("natstest: one of Config.User and Password is empty, and nats-server would let in clients without a password: set both")
 		}
@@ -70,13 +70,25 @@ func (s *settings) options(addr net.Addr) (*server.Options, error) {
 	return o, nil
 }
 
-// isolate removes the settings of a configuration file that would affect anything outside of the test.
-// For example, the test's server must not join the production cluster, and must not use its ports.
-func isolate(o *server.Options) {
-	o.Cluster, o.Gateway, o.LeafNode, o.Routes, o.RoutesStr = server.ClusterOpts{}, server.GatewayOpts{}, server.LeafNodeOpts{}, nil, ""
-	o.Websocket, o.MQTT = server.WebsocketOpts{}, server.MQTTOpts{}
-	o.HTTPPort, o.HTTPSPort, o.ProfPort = 0, 0, 0
-	o.PidFile, o.PortsFileDir, o.ConfigFile = "", "", ""
-	o.TLS, o.TLSConfig, o.TLSVerify, o.TLSMap = false, nil, false, false
-	o.TLSHandshakeFirst, o.TLSHandshakeFirstFallback, o.TLSPinnedCerts = false, 0, nil
+// hasLogin reports whether the options of a file have any form of login.
+func hasLogin(o *server.Options) bool {
+	hasSingleLogin := o.Username != "" || o.Password != "" || o.Authorization != ""
+	hasOperator := len(o.TrustedOperators) > 0 || len(o.TrustedKeys) > 0
+	return hasSingleLogin || hasOperator || len(o.Users) > 0 || len(o.Nkeys) > 0 || o.AuthCallout != nil
+}
+
+// allowInProcess lets in the users that may connect by TCP. Their connections reach the server in process,
+// which is another type of connection for nats-server.
+func allowInProcess(o *server.Options) {
+	allow := func(types map[string]struct{}) {
+		if _, ok := types["STANDARD"]; ok {
+			types["IN_PROCESS"] = struct{}{}
+		}
+	}
+	for _, u := range o.Users {
+		allow(u.AllowedConnectionTypes)
+	}
+	for _, u := range o.Nkeys {
+		allow(u.AllowedConnectionTypes)
+	}
 }
