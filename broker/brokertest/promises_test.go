@@ -1,0 +1,164 @@
+package brokertest_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker"
+	"vigil/broker/brokertest"
+	"vigil/broker/brokertest/natstest"
+	"vigil/internal/testsupport/testenv"
+)
+
+// eachInBubble runs f on both brokers, in virtual time.
+func eachInBubble(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
+	for name, start := range brokers {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { f(t, start(t)) })
+		})
+	}
+}
+
+// The connection of Publish gets PINGs while it is idle. That must delay no fault, and fail no later Publish.
+func TestIdlePublisher(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		for _, idle := range []time.Duration{3 * time.Second, time.Hour} {
+			b.Publish(t, "a", nil)
+			time.Sleep(idle)
+			b.Publish(t, "a", nil)
+			time.Sleep(idle)
+			start := time.Now()
+			b.Crash(t)
+			if took := time.Since(start); took > 0 {
+				t.Errorf("Crash took %v", took)
+			}
+			b.Restart(t)
+		}
+	})
+}
+
+func TestLimitCountsFromTheFault(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		c := connectInMemory(t, b)
+		b.Crash(t)
+		time.Sleep(3 * time.Second)
+		c.Close()
+		time.Sleep(time.Minute)
+		wantFailure(t, "did not notice Crash within 2s", func(t testing.TB) { b.AwaitStale(t, brokertest.Within(2*time.Second)) })
+		b.AwaitStale(t, brokertest.Within(3*time.Second))
+	})
+}
+
+func TestBackDoesNotDependOnTheCall(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		old := connectInMemory(t, b, nats.NoReconnect())
+		subscribe(t, old, "a")
+		b.AwaitSubscribers(t, "a", 1)
+		b.Reset(t)
+		time.Sleep(time.Second)
+		next := connectInMemory(t, b)
+		time.Sleep(time.Second)
+		subscribe(t, next, "a")
+		time.Sleep(time.Second)
+		subscribe(t, next, "unrelated")
+		time.Sleep(time.Second)
+		if r := b.AwaitReconnect(t); r.Back != 2*time.Second {
+			t.Errorf("back after %v, want 2s", r.Back)
+		}
+	})
+}
+
+// A client may keep its silent connection. The timeline then agrees with AwaitStale.
+func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		scripted(t, b, "app")
+		b.Crash(t)
+		again, err := b.InProcessConn()
+		testenv.Must(t, err)
+		defer again.Close()
+		b.AwaitStale(t)
+		during := b.Timeline()
+		b.Restart(t)
+		for _, text := range []string{during, b.Timeline()} {
+			if strings.Contains(text, "not noticed") || !strings.Contains(text, "has noticed") {
+				t.Errorf("the timeline is:\n%s", text)
+			}
+		}
+	})
+}
+
+// While the broker answers, the kit knows whose connection is new.
+func TestOnlyItsOwnClientReplacesAConnection(t *testing.T) {
+	for name, fault := range map[string]func(*brokertest.Target, testing.TB){"Crash": (*brokertest.Target).Crash, "Freeze": (*brokertest.Target).Freeze} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				worker(t, b, "a", "orders")
+				fault(b.Client("a"), t)
+				worker(t, b, "b", "orders")
+				wantNamed(t, "a", b.AwaitStale)
+				again, err := b.InProcessConn()
+				testenv.Must(t, err)
+				wrapRaw(t, again).say("CONNECT {\"name\":\"a\"}\r\n")
+				synctest.Wait()
+				wrapRaw(t, again).say("PING\r\nSUB orders 1\r\n")
+				b.AwaitStale(t, brokertest.Within(5*time.Second))
+			})
+		})
+	}
+}
+
+func TestInboxesWithAnotherPrefix(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		fetch := func() *nats.Conn {
+			nc := connectInMemory(t, b, nats.CustomInboxPrefix("shop.replies"), nats.NoReconnect())
+			inbox := nc.NewInbox()
+			subscribe(t, nc, inbox)
+			testenv.Must(t, nc.PublishRequest("jobs.next", inbox, nil))
+			return nc
+		}
+		device := "devices." + strings.TrimPrefix(nats.NewInbox(), nats.InboxPrefix) // is random, but no inbox
+		subscribe(t, fetch(), device)
+		b.AwaitSubscribers(t, device, 1)
+		b.Reset(t)
+		next := fetch()
+		wantFailure(t, "but not subscribed to "+device, func(t testing.TB) { b.AwaitReconnect(t, brokertest.Within(time.Second)) })
+		subscribe(t, next, device)
+		b.AwaitReconnect(t, brokertest.Within(time.Second))
+	})
+}
+
+func TestMissedWithAMappedSubject(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) *brokertest.Broker{
+		"vigil": func(t *testing.T) *brokertest.Broker {
+			rules := &broker.AccountRules{Mappings: []broker.Mapping{{Subject: "old", To: []broker.MappedTo{{Subject: "new", Percent: 100}}}}}
+			return brokertest.Start(t, brokertest.Config{Broker: broker.Config{Accounts: []broker.Account{{Name: broker.GlobalAccount, Rules: rules}}}})
+		},
+		"nats-server": func(t *testing.T) *brokertest.Broker {
+			b := natstest.Start(t)
+			testenv.Must(t, natstest.Server(t, b).GlobalAccount().AddWeightedMappings("old", server.NewMapDest("new", 100)))
+			return b
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := start(t)
+				early := b.Publish(t, "old", []byte("early"))
+				subscribe(t, connectInMemory(t, b), "new")
+				b.AwaitSubscribers(t, "new", 1)
+				b.Publish(t, "old", []byte("in time"))
+				b.AwaitIdle(t, time.Second)
+				if got := b.Missed("old"); !slices.Equal(got, []int{early}) {
+					t.Errorf("missed %v, want only %d", got, early)
+				}
+			})
+		})
+	}
+}
