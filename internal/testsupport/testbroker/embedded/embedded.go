@@ -6,6 +6,7 @@ package embedded
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -40,6 +41,7 @@ func Start(cfg broker.Config, login faultproxy.Login, addr net.Addr) (faultproxy
 	l := &clientListener{address: addr, clients: make(chan net.Conn), closed: make(chan struct{})}
 	cfg.Listener, cfg.Listeners = l, nil
 	cfg.MonitorPort, cfg.MonitorTLS = 0, false
+	cfg.Participants = renewed(cfg.Participants)
 	if cfg.Users == nil && cfg.Login == nil {
 		cfg.Users = users(login)
 	}
@@ -59,6 +61,24 @@ func Start(cfg broker.Config, login faultproxy.Login, addr net.Addr) (faultproxy
 	v := &backend{b: b, listener: l}
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	return v, nil
+}
+
+// renewer is a participant that serves only one broker, such as the streams of package jetstream.
+type renewer interface {
+	// Renewed returns the participant itself if no broker has used it, and otherwise a new one with the
+	// same configuration.
+	Renewed() broker.Participant
+}
+
+// renewed returns the participants for a further broker.
+func renewed(participants []broker.Participant) []broker.Participant {
+	next := slices.Clone(participants)
+	for i, p := range next {
+		if r, ok := p.(renewer); ok {
+			next[i] = r.Renewed()
+		}
+	}
+	return next
 }
 
 // users returns the users that may connect. nil means that no login is required.
