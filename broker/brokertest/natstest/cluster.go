@@ -74,18 +74,28 @@ func (c *cluster) join(i int, o *server.Options) {
 		case k == i:
 			o.Cluster.Port = portIfFree(other.routeAddr)
 		default:
-			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: other.routeAddr.String()})
+			o.Routes = append(o.Routes, routeURL(other.routeAddr.Port))
 		}
+	}
+	// JetStream refuses to start in a cluster without a configured route. So the first server gets one to itself.
+	if o.JetStream && len(o.Routes) == 0 && c.members[i].Load() == nil {
+		o.Cluster.Port = portIfFree(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		o.Routes = []*url.URL{routeURL(o.Cluster.Port)}
 	}
 }
 
+func routeURL(port int) *url.URL {
+	return &url.URL{Scheme: "nats-route", Host: fmt.Sprintf("127.0.0.1:%d", port)}
+}
+
+// portIfFree returns the port of addr, or a free one for port 0. If the port is in use, it returns RANDOM_PORT.
 func portIfFree(addr *net.TCPAddr) int {
 	l, err := net.ListenTCP("tcp", addr)
 	if err != nil {
 		return server.RANDOM_PORT
 	}
-	l.Close()
-	return addr.Port
+	defer l.Close()
+	return l.Addr().(*net.TCPAddr).Port
 }
 
 // others returns the running servers except s.

@@ -141,3 +141,15 @@ func TestRestartAfterTheRoutePortWasTaken(t *testing.T) {
 	b.Restart(t)
 	testenv.Eventually(t, "a route", func() bool { return natstest.Server(t, b).NumRoutes() > 0 })
 }
+
+// The election of a leader takes seconds, so this test only checks that the servers start.
+func TestClusterWithJetStream(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2, natstest.Config{JetStream: true})
+	servers[0].Restart(t)
+	for _, b := range servers {
+		if s := natstest.Server(t, b); !s.JetStreamIsClustered() || s.NumRoutes() == 0 {
+			t.Errorf("%s: JetStream is clustered: %t, routes: %d", s.Name(), s.JetStreamIsClustered(), s.NumRoutes())
+		}
+	}
+}
