@@ -135,8 +135,9 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 // again and keeps the old connection open. It is also enough if the broker has closed the old
 // connection with 'Stale Connection'.
 //
-// A silent broker cannot see which client dials it. So start no other client between the fault and
-// AwaitStale: the kit would take its dial for that of an old client.
+// A silent broker cannot see which client dials it. A dial counts for a client whose PING has got no PONG,
+// so start no other client between the fault and AwaitStale. After the first client has detected the fault,
+// dials count only for Vigil's own clients: the others must close their old connections.
 //
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.

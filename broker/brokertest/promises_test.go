@@ -78,8 +78,10 @@ func TestBackDoesNotDependOnTheCall(t *testing.T) {
 func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
-		scripted(t, b, "app")
+		c := scripted(t, b, "app")
 		b.Crash(t)
+		c.say("PING\r\n")
+		synctest.Wait()
 		again, err := b.InProcessConn()
 		testenv.Must(t, err)
 		defer again.Close()
@@ -94,14 +96,49 @@ func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
 	})
 }
 
+// A silent broker cannot see who dials. That must not pass a client that has noticed nothing.
+func TestDialsOfOthersAreNoDetection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		slow, quick := scripted(t, b, "a"), scripted(t, b, "b")
+		dial := func() {
+			synctest.Wait()
+			conn, err := b.InProcessConn()
+			testenv.Must(t, err)
+			t.Cleanup(func() { conn.Close() })
+		}
+		b.Crash(t)
+		dial() // no client has sent a PING
+		wantNamed(t, "a b", b.AwaitStale)
+		slow.say("PING\r\n")
+		quick.Conn.Close()
+		for range 3 { // as nats.go, which does not close its failed attempts
+			dial()
+		}
+		wantNamed(t, "a", b.AwaitStale)
+	})
+}
+
+// Vigil's clients keep their silent connections, so only their dials show that they have noticed.
+func TestSeveralOfVigilsClientsNotice(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		_, stop := vigilApp(t, b)
+		defer stop()
+		b.AwaitSubscribers(t, "orders.>", 1)
+		b.Crash(t)
+		b.AwaitStale(t, brokertest.Within(5*time.Second))
+	})
+}
+
 // While the broker answers, the kit knows whose connection is new.
 func TestOnlyItsOwnClientReplacesAConnection(t *testing.T) {
 	for name, fault := range map[string]func(*brokertest.Target, testing.TB){"Crash": (*brokertest.Target).Crash, "Freeze": (*brokertest.Target).Freeze} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
-				worker(t, b, "a", "orders")
+				old := worker(t, b, "a", "orders")
 				fault(b.Client("a"), t)
+				old.say("PING\r\n")
 				worker(t, b, "b", "orders")
 				wantNamed(t, "a", b.AwaitStale)
 				again, err := b.InProcessConn()

@@ -105,9 +105,13 @@ func (c *conn) heldLocked() bool { return c.flow(ToBroker).held || c.flow(FromBr
 // matchRedialLocked is called for each new connection c whose handshake a fault holds up. It finds out
 // whether a client has noticed the last fault, but has kept its old connection open.
 //
-// Before the CONNECT, the proxy does not know the client of c. It counts connections instead. A client that
-// has noticed a fault has at most one connection on which it has not subscribed yet. If there are more such
-// connections than clients that are known to have noticed the fault, another client has noticed it, too.
+// Before the CONNECT, the proxy does not know the client of c. It must not pass a client that has noticed
+// nothing, so it requires all of these:
+//
+//   - The old connection has a PING without a PONG.
+//   - There are more new connections than clients that are known to have noticed the fault.
+//   - If there is such a client, the old connection is of one of Vigil's clients, which are known to keep it
+//     open. The numbers prove too little then: nats.go leaves a connection open for each failed attempt.
 func (p *Proxy) matchRedialLocked(c *conn) {
 	if p.ownFault == nil {
 		return
@@ -115,26 +119,38 @@ func (p *Proxy) matchRedialLocked(c *conn) {
 	p.matchMovesLocked()
 	mayBeSameClient := func(r *record) bool { return r.server == p.name && (!c.rec.hasConnect || r.name == c.rec.name) }
 	redials := 0
+	awaitsPong := make(map[*record]bool)
 	for other := range p.ownConns {
+		awaitsPong[other.rec] = !other.rec.noticed() && other.awaitsPongLocked()
 		newAndUnused := other.rec.id > p.ownFault.lastID && !other.rec.used && mayBeSameClient(other.rec)
 		if newAndUnused && other.state < stateClosing && !other.clientClosedLocked() {
 			redials++
 		}
 	}
-	var unaware []*record
+	noticed := 0
+	var dialer *record
 	for _, l := range p.ownFault.hit {
 		switch {
 		case !mayBeSameClient(l.record):
 		case l.noticed():
-			redials--
-		case !l.closedByProxy && l.fault.silent():
-			unaware = append(unaware, l.record)
+			noticed++
+		case l.closedByProxy || !l.fault.silent() || !awaitsPong[l.record]:
+		case dialer == nil || l.library.isVigil && !dialer.library.isVigil:
+			dialer = l.record
 		}
 	}
-	if redials > 0 && len(unaware) > 0 {
-		unaware[0].redialed = time.Now()
-		p.logEvent(unaware[0], "has noticed: it dials again, and keeps this connection open")
+	if dialer == nil || redials <= noticed || noticed > 0 && !dialer.library.isVigil {
+		return
 	}
+	dialer.redialed = time.Now()
+	p.logEvent(dialer, "has noticed: it dials again, and keeps this connection open")
+}
+
+// awaitsPongLocked reports whether the client may have sent a PING that has got no PONG. The proxy cannot see
+// a PING in encrypted data, or after a full queue.
+func (c *conn) awaitsPongLocked() bool {
+	mayHidePing := c.proxy.cfg.TLS && c.toBroker.size > 0 || c.toBroker.size >= queueLimit
+	return mayHidePing || !c.rec.pingSent.IsZero() || c.toBroker.contains("PING")
 }
 
 // matchMovesLocked updates record.moved of the silent connections that are still open. The result can change

@@ -129,7 +129,7 @@ func (p *Proxy) AwaitGone(ctx context.Context) error {
 }
 
 // AwaitHeld waits until the proxy has accepted a connection on which the client gets no INFO, because the
-// broker is down or silent.
+// broker is down or silent. In a cluster, it also returns when the clients have moved to other servers.
 func (p *Proxy) AwaitHeld(ctx context.Context) error {
 	return p.await(ctx, "a connection that gets no answer", func() bool {
 		for c := range p.ownConns {
@@ -137,7 +137,7 @@ func (p *Proxy) AwaitHeld(ctx context.Context) error {
 				return true
 			}
 		}
-		return false
+		return p.size > 1 && p.lastFault != nil && len(p.matchLocked(p.lastFault, "").missing) == 0
 	}, func() (string, []*record) { return "there is none", nil })
 }
 

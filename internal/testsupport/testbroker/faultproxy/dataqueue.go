@@ -2,7 +2,11 @@ package faultproxy
 
 //vigil:pure
 
-import "time"
+import (
+	"bytes"
+	"slices"
+	"time"
+)
 
 // maxWrite is the maximum number of bytes that next returns in one call.
 const maxWrite = 32 << 10
@@ -58,6 +62,11 @@ func (q *dataQueue) space(f flow) int { return max(0, f.limit-q.size) }
 // has ended.
 func (q *dataQueue) caughtUp(t time.Time) bool {
 	return !q.ended && (len(q.segments) == 0 || q.segments[0].due.After(t))
+}
+
+// contains reports whether the data of one put contains text.
+func (q *dataQueue) contains(text string) bool {
+	return slices.ContainsFunc(q.segments, func(s segment) bool { return bytes.Contains(s.data, []byte(text)) })
 }
 
 // cut makes next return stepCut after n more bytes.

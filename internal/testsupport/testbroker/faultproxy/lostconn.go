@@ -146,7 +146,7 @@ func (a *affectedConns) isSpare(l lostConn) bool {
 	}
 	silentFault := l.fault != nil && l.fault.silent()
 	closedAtOnce := silentFault && !l.clientClosed.IsZero() && l.clientClosed.Sub(l.fault.at) < spareMaxAge
-	standby := l.isVigil || closedAtOnce
+	standby := l.library.reportsSilence || closedAtOnce
 	ids := a.idRange[l.name]
 	hasOlder, hasOthers := ids[0] < l.id, ids[0] != ids[1]
 	return standby && hasOlder || l.delayed && hasOthers

@@ -23,17 +23,17 @@ type record struct {
 	remote string    // the client's address
 	opened time.Time // when the proxy accepted the connection
 
-	clientID        uint64 // client_id in its INFO, or id if INFO has none
-	hasServerID     bool   // INFO has a server_id. A test double without one may not answer PINGs.
-	hasConnect      bool   // CONNECT was received
-	name            string // name in CONNECT
-	isVigil         bool   // the client is Vigil's: CONNECT has the field mutual_ms, which others do not send
-	used            bool   // the client has subscribed or published on it
-	handshakeNumber int    // its place in the order of all handshakes, from 1; 0 before its first PONG was sent
-	gotPong         bool   // the first PONG was delivered
-	closedByProxy   bool   // the proxy closed the connection before the client did
-	delayed         bool   // a fault delayed its handshake
-	doomed          bool   // a fault has begun that will close the connection
+	clientID        uint64  // client_id in its INFO, or id if INFO has none
+	hasServerID     bool    // INFO has a server_id. A test double without one may not answer PINGs.
+	hasConnect      bool    // CONNECT was received
+	name            string  // name in CONNECT
+	library         library // as far as CONNECT shows it
+	used            bool    // the client has subscribed or published on it
+	handshakeNumber int     // its place in the order of all handshakes, from 1; 0 before its first PONG was sent
+	gotPong         bool    // the first PONG was delivered
+	closedByProxy   bool    // the proxy closed the connection before the client did
+	delayed         bool    // a fault delayed its handshake
+	doomed          bool    // a fault has begun that will close the connection
 
 	staleAt      time.Time // when the broker sent 'Stale Connection'; zero if it has not
 	handshakeAt  time.Time // when its first PONG was sent
@@ -52,6 +52,20 @@ type record struct {
 	lines transcript
 }
 
+// library is what the proxy knows about a client's library.
+type library struct {
+	isVigil        bool // such a client keeps a silent connection open while it dials again
+	reportsSilence bool // CONNECT has the field mutual_ms, which Vigil's clients send to Vigil's broker
+}
+
+// libraryOf returns the library that has sent a CONNECT. text is its argument. Vigil's clients and nats.go
+// both name the language go, but only nats.go always sends the field tls_required.
+func libraryOf(connect *wire.ConnectLine, text string) library {
+	reportsSilence := connect.ReportSilenceAfter > 0
+	looksLikeVigil := connect.Lang == "go" && connect.NoResponders && !strings.Contains(text, `"tls_required"`)
+	return library{isVigil: reportsSilence || looksLikeVigil, reportsSilence: reportsSilence}
+}
+
 // beforeSend records an operation that is about to be sent.
 func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
 	r.lines.add(line{at: now, to: d, kind: op.kind, text: op.text, times: 1})
@@ -67,7 +81,9 @@ func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
 	case wire.Connect:
 		connect := wire.DefaultConnect()
 		if connect.Merge([]byte(op.arg)) == nil {
-			r.hasConnect, r.name, r.isVigil = true, connect.Name, connect.ReportSilenceAfter > 0
+			r.hasConnect = true
+			r.name = connect.Name
+			r.library = libraryOf(&connect, op.arg)
 		}
 	case wire.Sub:
 		r.used = true
