@@ -33,7 +33,7 @@ type Config struct {
 
 	// DropPackets makes the kernel drop the clients' packets after Crash, and during a BlackHole to
 	// the broker. So their data is not acknowledged, as if the machine were off: see the package
-	// comment. It needs Linux, and a kernel that allows it without root, as most do. Elsewhere, and
+	// comment. It needs Linux, and on new kernels root or CAP_NET_ADMIN. Elsewhere, and
 	// in a testing/synctest bubble, Start fails the test.
 	DropPackets bool
 }
@@ -65,10 +65,10 @@ type Backend = faultproxy.Backend
 // Reconnect is the result of AwaitReconnect: the times of the slowest client. It has the fields
 //
 //	Fault   string          the fault, such as "Crash: vanished without a FIN"
-//	Noticed time.Duration   from the fault until the client closed its old connection
+//	Noticed time.Duration   from the fault until the client closed or replaced its old connection
 //	Back    time.Duration   from the fault until the client had all its subscriptions again
 //
 // Noticed is 0 if the client had nothing to detect, because Kill, Reset or Restart closed the
-// connection. It is also 0 if the client still has its old connection, and always with
-// Config.DropPackets.
+// connection. It is also 0 if the client still uses its old connection. With Config.DropPackets,
+// only a new connection that gets an answer shows it.
 type Reconnect = faultproxy.Reconnect

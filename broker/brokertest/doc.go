@@ -60,7 +60,8 @@
 //	AwaitIdle           no more messages are sent
 //
 // AwaitStale and AwaitReconnect wait for all clients that were connected when the fault
-// began. With [By] they wait only for the clients with one name. [Within] sets a timeout.
+// began. With [By] they wait only for the clients with one name. [Within] sets a timeout. In a
+// cluster, each wait sees the clients of all servers.
 //
 // A wait that fails names the clients that are missing, and shows the latest events:
 //
@@ -107,6 +108,6 @@
 // After a Crash the kernel of this machine still acknowledges the data that a client sends. This
 // makes no difference to a client that sends PINGs and waits for the PONG. But a client that relies
 // on TCP keep-alive, TCP_USER_TIMEOUT or write errors does not detect the crash. To test such a
-// client, set Config.DropPackets: the Linux kernel then drops the client's packets. Most kernels
-// allow this without a privilege.
+// client, set Config.DropPackets: the Linux kernel then drops the client's packets. New kernels
+// allow this only to root, or with CAP_NET_ADMIN.
 package brokertest

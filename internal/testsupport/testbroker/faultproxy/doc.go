@@ -50,6 +50,6 @@
 // are accepted but get no INFO. So a client that relies on TCP does not detect the crash.
 //
 // Config.DropPackets avoids this on Linux: a filter on the proxy's own sockets drops the clients' packets
-// before TCP sees them. Then nothing is acknowledged, and dials get no answer. Most kernels allow such a
-// filter without a privilege.
+// before TCP sees them. Then nothing is acknowledged, and dials get no answer. New kernels allow such a
+// filter only with CAP_NET_ADMIN.
 package faultproxy
