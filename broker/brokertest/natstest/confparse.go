@@ -18,7 +18,7 @@ import (
 // files. nats-server's parser stops at the first one, even in a block that the test ignores. So it gets
 // copies of the files, and a placeholder for each thing that it has asked for.
 
-// absentMark begins the value of a placeholder. The rest of the value says what is absent.
+// absentMark begins the value of a placeholder. The rest of the value names the absent thing.
 const absentMark = "natstest lacks "
 
 // The parser has no types for its errors.

@@ -50,7 +50,7 @@ func (p *Proxy) timeoutError(ctx context.Context, event string, start time.Time,
 }
 
 // availableLocked returns the open connections of the client called name, or of all clients if name is "".
-// Those of this broker come first. Of the other servers in the cluster, it leaves out the connections that a
+// Those of this broker come first. It leaves out connections to other servers of the cluster that a
 // fault holds up or is about to close: their clients have not moved yet.
 func (p *Proxy) availableLocked(name string) []*conn {
 	isOpen := func(c *conn) bool { return c.state == stateOpen && (name == "" || c.rec.name == name) }

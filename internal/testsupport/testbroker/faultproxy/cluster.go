@@ -68,8 +68,8 @@ func (c *Cluster) join() string {
 	return fmt.Sprintf("server-%d", c.joined)
 }
 
-// Revoke records that a reload of b has removed a subscription. The -ERR that says so may arrive only after
-// the next wait.
+// Revoke records that a reload of b has removed a subscription. The -ERR that reports it may arrive only
+// after the next wait.
 func (c *Cluster) Revoke(b Backend, clientID uint64, sid string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -178,7 +178,7 @@ func (r *record) allSubscriptions(wanted func(*subscription) bool) (all []string
 }
 
 // refusalText names a refused subscription and the broker's reason, as the end of a sentence. It returns ""
-// if there is none.
+// if no subscription was refused.
 func (r *record) refusalText() string {
 	for _, sid := range slices.Sorted(maps.Keys(r.subs)) {
 		if sub := r.subs[sid]; sub.isRefused() {
