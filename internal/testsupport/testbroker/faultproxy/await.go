@@ -50,7 +50,7 @@ func (p *Proxy) timeoutError(ctx context.Context, event string, start time.Time,
 }
 
 // availableLocked returns the open connections of the client called name, or of all clients if name is "".
-// Those of this broker come first. Of the other servers in the cluster, it leaves out the connections that a
+// Those of this broker come first. It leaves out connections to other servers of the cluster that a
 // fault holds up or is about to close: their clients have not moved yet.
 func (p *Proxy) availableLocked(name string) []*conn {
 	isOpen := func(c *conn) bool { return c.state == stateOpen && (name == "" || c.rec.name == name) }
@@ -129,7 +129,7 @@ func (p *Proxy) AwaitGone(ctx context.Context) error {
 }
 
 // AwaitHeld waits until the proxy has accepted a connection on which the client gets no INFO, because the
-// broker is down or silent.
+// broker is down or silent. In a cluster, it also returns when the clients have moved to other servers.
 func (p *Proxy) AwaitHeld(ctx context.Context) error {
 	return p.await(ctx, "a connection that gets no answer", func() bool {
 		for c := range p.ownConns {
@@ -137,7 +137,7 @@ func (p *Proxy) AwaitHeld(ctx context.Context) error {
 				return true
 			}
 		}
-		return false
+		return p.size > 1 && p.lastFault != nil && len(p.matchLocked(p.lastFault, "").missing) == 0
 	}, func() (string, []*record) { return "there is none", nil })
 }
 

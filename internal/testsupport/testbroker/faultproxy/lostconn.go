@@ -12,6 +12,18 @@ import (
 // This file decides which of the connections that a fault has affected must be replaced by their
 // clients, and which connections replace them. It does no I/O and takes no locks.
 
+// impact is the effect of a fault on connections. A fault with impactCloseConns or impactVanish affects only
+// existing connections, so it fails if its scope has none.
+type impact uint8
+
+const (
+	impactNone       impact = iota // no client needs to reconnect
+	impactHoldsData                // data is held back; clients may reconnect, or keep their connections
+	impactReconnect                // the broker closes connections later, and their clients reconnect
+	impactCloseConns               // existing connections are closed
+	impactVanish                   // existing connections are lost, but clients get no FIN or RST
+)
+
 // faultEffect is a fault that affected clients.
 type faultEffect struct {
 	at     time.Time
@@ -134,7 +146,7 @@ func (a *affectedConns) isSpare(l lostConn) bool {
 	}
 	silentFault := l.fault != nil && l.fault.silent()
 	closedAtOnce := silentFault && !l.clientClosed.IsZero() && l.clientClosed.Sub(l.fault.at) < spareMaxAge
-	standby := l.isVigil || closedAtOnce
+	standby := l.library.reportsSilence || closedAtOnce
 	ids := a.idRange[l.name]
 	hasOlder, hasOthers := ids[0] < l.id, ids[0] != ids[1]
 	return standby && hasOlder || l.delayed && hasOthers

@@ -12,14 +12,8 @@ import (
 	"vigil/internal/wire"
 )
 
-const (
-	// recordHead is how many of a connection's first operations are kept, and recordTail how many of
-	// its last ones.
-	recordHead = 32
-	recordTail = 224
-	// recordSubs is the maximum number of subscriptions that are remembered for one connection.
-	recordSubs = 1 << 16
-)
+// recordSubs is the maximum number of subscriptions that are remembered for one connection.
+const recordSubs = 1 << 16
 
 // record is the history of one connection. It is kept after the connection has ended. It is guarded by
 // Cluster.mu.
@@ -29,17 +23,17 @@ type record struct {
 	remote string    // the client's address
 	opened time.Time // when the proxy accepted the connection
 
-	clientID        uint64 // client_id in its INFO, or id if INFO has none
-	hasServerID     bool   // INFO has a server_id. A test double without one may not answer PINGs.
-	hasConnect      bool   // CONNECT was received
-	name            string // name in CONNECT
-	isVigil         bool   // the client is Vigil's: CONNECT has the field mutual_ms, which others do not send
-	used            bool   // the client has subscribed or published on it
-	handshakeNumber int    // its place in the order of all handshakes, from 1; 0 before its first PONG was sent
-	gotPong         bool   // the first PONG was delivered
-	closedByProxy   bool   // the proxy closed the connection before the client did
-	delayed         bool   // a fault delayed its handshake
-	doomed          bool   // a fault has begun that will close the connection
+	clientID        uint64  // client_id in its INFO, or id if INFO has none
+	hasServerID     bool    // INFO has a server_id. A test double without one may not answer PINGs.
+	hasConnect      bool    // CONNECT was received
+	name            string  // name in CONNECT
+	library         library // as far as CONNECT shows it
+	used            bool    // the client has subscribed or published on it
+	handshakeNumber int     // its place in the order of all handshakes, from 1; 0 before its first PONG was sent
+	gotPong         bool    // the first PONG was delivered
+	closedByProxy   bool    // the proxy closed the connection before the client did
+	delayed         bool    // a fault delayed its handshake
+	doomed          bool    // a fault has begun that will close the connection
 
 	staleAt      time.Time // when the broker sent 'Stale Connection'; zero if it has not
 	handshakeAt  time.Time // when its first PONG was sent
@@ -55,22 +49,26 @@ type record struct {
 	pings   pingQueue
 	inboxes inboxPrefixes // shared by all connections
 
-	head, tail []line // the transcript: the first and the last operations
-	omitted    int    // number of lines that were dropped between head and tail
+	lines transcript
 }
 
-// line is a line of a transcript: an operation, or several equal ones in a row.
-type line struct {
-	at    time.Time // of the first one
-	to    Direction
-	kind  wire.Kind
-	text  string
-	times int // how often the operation was repeated in a row, at least 1
+// library is what the proxy knows about a client's library.
+type library struct {
+	isVigil        bool // such a client keeps a silent connection open while it dials again
+	reportsSilence bool // CONNECT has the field mutual_ms, which Vigil's clients send to Vigil's broker
+}
+
+// libraryOf returns the library that has sent a CONNECT. text is its argument. Vigil's clients and nats.go
+// both name the language go, but only nats.go always sends the field tls_required.
+func libraryOf(connect *wire.ConnectLine, text string) library {
+	reportsSilence := connect.ReportSilenceAfter > 0
+	looksLikeVigil := connect.Lang == "go" && connect.NoResponders && !strings.Contains(text, `"tls_required"`)
+	return library{isVigil: reportsSilence || looksLikeVigil, reportsSilence: reportsSilence}
 }
 
 // beforeSend records an operation that is about to be sent.
 func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
-	r.addLine(line{at: now, to: d, kind: op.kind, text: op.text, times: 1})
+	r.lines.add(line{at: now, to: d, kind: op.kind, text: op.text, times: 1})
 	if op.kind != wire.Ping && op.kind != wire.Pong {
 		r.lastMessage = now
 	}
@@ -83,7 +81,9 @@ func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
 	case wire.Connect:
 		connect := wire.DefaultConnect()
 		if connect.Merge([]byte(op.arg)) == nil {
-			r.hasConnect, r.name, r.isVigil = true, connect.Name, connect.ReportSilenceAfter > 0
+			r.hasConnect = true
+			r.name = connect.Name
+			r.library = libraryOf(&connect, op.arg)
 		}
 	case wire.Sub:
 		r.used = true
@@ -150,28 +150,6 @@ func (r *record) afterDelivery(d Direction, op *operation) {
 	}
 }
 
-// addLine adds a line to the transcript. If l repeats the last line, only the count is increased.
-func (r *record) addLine(l line) {
-	last := r.tail
-	if len(last) == 0 {
-		last = r.head
-	}
-	if n := len(last); n > 0 && last[n-1].to == l.to && last[n-1].text == l.text {
-		last[n-1].times++
-		return
-	}
-	switch {
-	case len(r.head) < recordHead:
-		r.head = append(r.head, l)
-	case len(r.tail) < recordTail:
-		r.tail = append(r.tail, l)
-	default:
-		copy(r.tail, r.tail[1:])
-		r.tail[recordTail-1] = l
-		r.omitted++
-	}
-}
-
 // countCovering returns how many subscriptions receive all messages to wanted, which may have wildcards.
 func (r *record) countCovering(wanted string) (n int) {
 	for _, sub := range r.subs {
@@ -200,7 +178,7 @@ func (r *record) allSubscriptions(wanted func(*subscription) bool) (all []string
 }
 
 // refusalText names a refused subscription and the broker's reason, as the end of a sentence. It returns ""
-// if there is none.
+// if no subscription was refused.
 func (r *record) refusalText() string {
 	for _, sid := range slices.Sorted(maps.Keys(r.subs)) {
 		if sub := r.subs[sid]; sub.isRefused() {
@@ -261,42 +239,7 @@ func (r *record) title() string {
 
 // transcript returns the operations that were sent on the connection. formatTime formats their times.
 func (r *record) transcript(formatTime func(time.Time) string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "client %s from %s\n", r.title(), r.remote)
-	writeLines(&b, r.head, maxOpText+len("…"), formatTime)
-	if r.omitted > 0 {
-		fmt.Fprintf(&b, "           … %d more\n", r.omitted)
-	}
-	writeLines(&b, r.tail, maxOpText+len("…"), formatTime)
-	return b.String()
-}
-
-// excerpt returns the last operations except INFO and CONNECT, each shortened to briefWidth. formatTime
-// formats their times.
-func (r *record) excerpt(formatTime func(time.Time) string) string {
-	last := slices.DeleteFunc(slices.Concat(r.head, r.tail), func(l line) bool { return l.kind == wire.Info || l.kind == wire.Connect })
-	last = last[max(0, len(last)-briefLines):]
-	if len(last) == 0 {
-		return "           nothing\n"
-	}
-	var b strings.Builder
-	writeLines(&b, last, briefWidth, formatTime)
-	return b.String()
-}
-
-// writeLines writes operations, each with at most width bytes.
-func writeLines(b *strings.Builder, lines []line, width int, formatTime func(time.Time) string) {
-	for _, l := range lines {
-		arrow := "<" // to the client
-		if l.to == ToBroker {
-			arrow = ">"
-		}
-		fmt.Fprintf(b, "%s  %s %s", formatTime(l.at), arrow, clipTo(l.text, width))
-		if l.times > 1 {
-			fmt.Fprintf(b, "  (%d times)", l.times)
-		}
-		b.WriteByte('\n')
-	}
+	return fmt.Sprintf("client %s from %s\n%s", r.title(), r.remote, r.lines.text(formatTime))
 }
 
 // decimal formats a number.
