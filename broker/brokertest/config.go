@@ -16,6 +16,8 @@ type Config struct {
 	//   - Broker.TLS has an effect only if the field TLS below is set.
 	//   - LameDuckGrace 0 means no grace period, and LameDuckDuration 0 means 1 s, so that tests need
 	//     not wait.
+	//   - Streams in Participants survive Restart if they are on disk. The new broker gets a new
+	//     participant, on which jetstream.SetAccounts has an effect only at the next Restart.
 	Broker broker.Config
 
 	// User and Password, or Token, are the login that clients must use. Other clients get the error

@@ -69,6 +69,15 @@ func NewFor(cfg Config, accounts []Account) broker.Participant {
 	return s
 }
 
+// Renewed returns s if no broker has used it, and otherwise new streams with the same configuration and
+// accounts. The test kit calls it through an interface before each start of its broker.
+func (s *streamService) Renewed() broker.Participant {
+	if !s.served.Load() {
+		return s
+	}
+	return NewFor(s.cfg, s.accounts.load().configured)
+}
+
 // usageLimit returns the space that the streams of all accounts together may use.
 func (s *streamService) usageLimit() byteUsage {
 	budget := int64(s.access.MemoryBudget)
