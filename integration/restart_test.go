@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/client"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
+
+// documentedWait is how long the manual says that a publisher waits for subscribers.
+const documentedWait = 750 * time.Millisecond
 
 // The broker's machine crashes without a FIN, and is back 5 s later. With Confirmed and DropRepeats, each subscriber gets
 // each message once and in order. It may miss only messages that the broker had confirmed and not yet delivered.
@@ -49,7 +51,7 @@ func testCrashMissesNothing(t *testing.T, h *host, trust *tls.Config) {
 	lastPong := f.events.await(t, 0, publisher.EventLost).Loss.Evidence.LastHeard
 	sleep(t, time.Until(lastPong.Add(5*time.Second)))
 	h.comeBack(t)
-	sendsAt := f.events.awaitDeaf(t, 0).At.Add(client.RestartWait)
+	sendsAt := f.events.awaitDeaf(t, 0).At.Add(documentedWait)
 	for _, got := range received {
 		got.await(t, f.next())
 	}

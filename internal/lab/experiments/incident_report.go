@@ -60,8 +60,8 @@ func WriteResults(w io.Writer, results []Result) {
 }
 
 // clusterNote explains why the row "Vigil" differs in the two tables.
-const clusterNote = "In a cluster, Vigil's subscriber also subscribes at a second server as soon as a PONG is 0.3 s late, " +
-	"so it misses about 70 messages, whereas with Vigil's broker it misses all of the 1.8 s until the detection, about 360."
+const clusterNote = "Vigil's subscriber misses the 1.8 s until the detection (usually about 360 messages), but in a cluster " +
+	"only about 70, because it also subscribes at a second server as soon as a PONG is 0.3 s late."
 
 // proxyNote follows the results that were measured with the proxy.
 const proxyNote = "These results were measured with a proxy. Its kernel acknowledges data for the dead server, so TCP keep-alive " +

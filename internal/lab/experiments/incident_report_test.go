@@ -133,7 +133,7 @@ func TestWriteResults(t *testing.T) {
 		"┼─────────────\n Vigil, two servers      │         1.8 s │                 0.05 s │           0\n",
 		" nats.go, two servers    │         1.8 s │                 0.05 s │           0\n",
 		"The rows with two servers need a cluster, and Vigil's broker has none.",
-		"also subscribes at a second server",
+		"only about 70",
 		"missed 0 messages\nif it was subscribed at two servers, and 360 with its defaults.",
 		"was back after 12 s.\n",
 		"Vigil and the guard report the window",
