@@ -15,75 +15,99 @@ type sink interface {
 	flush() error
 }
 
-// feed passes the messages of several subscriptions to one sink.
+// feed passes the messages of several subscriptions to one sink. The loop over a subscription prints by itself: passing
+// each message to another goroutine would cost more than printing it.
 type feed struct {
 	subs []*subscriber.Subscription
 	out  sink
 	wait time.Duration // how long to wait for the next message; 0 is no limit
+
+	// inUse has a value while a goroutine uses out. Unlike a mutex, a channel lets the virtual time of tests advance.
+	inUse chan struct{}
+	// needsFlush gets a value when a loop begins to print.
+	needsFlush chan struct{}
 }
 
-// feedBuffer is the number of messages between the subscriptions and the sink. It saves a flush for each message. It is
-// small, because these messages do not count against the limits of the subscriptions' queues.
-const feedBuffer = 64
+// flushDelay is the time from a message to the flush. The messages that arrive meanwhile share one system call.
+const flushDelay = time.Millisecond
 
 // errIdle ends a feed whose wait is over. It is not a failure in itself.
 var errIdle = errors.New("no message within --wait")
 
-// run prints messages until ctx is done, or the sink or a subscription returns an error. If no message arrives in time,
-// it ends the subscriptions, prints the messages that were still in flight, and returns errIdle.
-func (f feed) run(ctx context.Context) error {
-	var running sync.WaitGroup // all goroutines end when ctx is done
-	defer running.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	messages := make(chan *subscriber.Msg, feedBuffer)
-	running.Go(func() { collect(ctx, f.subs, cancel, messages) })
-	for ctx.Err() == nil {
-		var timeout <-chan time.Time // set only while there is nothing to print
-		if len(messages) == 0 {
-			if err := f.out.flush(); err != nil {
-				return err
-			}
-			if f.wait > 0 {
-				timeout = time.After(f.wait)
-			}
-		}
-		select {
-		case m, open := <-messages:
-			if !open {
-				cancel(errIdle) // no effect after an error of a subscription
-			} else if err := f.out.print(ctx, m); err != nil {
-				return err
-			}
-		case <-timeout:
-			f.wait = 0 // drain only once
-			running.Go(func() { drainAll(ctx, f.subs) })
-		case <-ctx.Done():
-		}
-	}
-	return context.Cause(ctx)
+func newFeed(subs []*subscriber.Subscription, out sink, wait time.Duration) *feed {
+	return &feed{subs: subs, out: out, wait: wait, inUse: make(chan struct{}, 1), needsFlush: make(chan struct{}, 1)}
 }
 
-// collect sends the messages of all subscriptions to messages, and closes it when they have ended. It calls fail with
-// the error of a subscription.
-func collect(ctx context.Context, subs []*subscriber.Subscription, fail func(error), messages chan<- *subscriber.Msg) {
-	defer close(messages)
+// run prints messages until ctx is done, or the sink or a subscription returns an error. If no message arrives in time,
+// it ends the subscriptions, prints the messages that were still in flight, and returns errIdle. The caller must flush
+// the sink afterwards.
+func (f *feed) run(ctx context.Context) error {
+	var running sync.WaitGroup // all goroutines end when ctx is done
+	defer running.Wait()
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	running.Go(func() {
+		f.printAll(ctx, end)
+		end(errIdle) // no effect after an error
+	})
+	wait := f.wait
+	for {
+		var timeout <-chan time.Time
+		if wait > 0 {
+			timeout = time.After(wait)
+		}
+		select {
+		case <-f.needsFlush:
+			time.Sleep(flushDelay)
+			f.flush(end)
+		case <-timeout:
+			wait = 0 // drain only once
+			running.Go(func() { drainAll(ctx, f.subs) })
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// printAll prints the messages of all subscriptions until these have ended, or ctx is done. It calls end with an error.
+func (f *feed) printAll(ctx context.Context, end context.CancelCauseFunc) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	for _, s := range subs {
-		// Ends with the subscription, or when ctx is done.
+	for _, s := range f.subs {
 		loops.Go(func() {
 			for m, err := range s.Messages(ctx) {
 				if err != nil {
-					fail(err)
+					end(err)
 					return
 				}
-				select {
-				case messages <- m:
-				case <-ctx.Done():
-				}
+				f.print(ctx, m, end)
 			}
 		})
+	}
+}
+
+// print prints m unless ctx is done. After an error, it calls end before another loop can print.
+func (f *feed) print(ctx context.Context, m *subscriber.Msg, end context.CancelCauseFunc) {
+	f.inUse <- struct{}{}
+	defer func() { <-f.inUse }()
+	if ctx.Err() != nil {
+		return
+	}
+	select {
+	case f.needsFlush <- struct{}{}: // first, so that the wait does not count the time for printing
+	default:
+	}
+	if err := f.out.print(ctx, m); err != nil {
+		end(err)
+	}
+}
+
+// flush waits until the current message is printed, and flushes the sink. It calls end with an error.
+func (f *feed) flush(end context.CancelCauseFunc) {
+	f.inUse <- struct{}{}
+	defer func() { <-f.inUse }()
+	if err := f.out.flush(); err != nil {
+		end(err)
 	}
 }
 

@@ -256,7 +256,8 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 			b := brokertest.Start(t)
 			out := slowOutput{delay: time.Minute}
 			sub := startSub(t, b, tc.flags, subscriber.Config{MaxPending: tc.maxPending}, &out)
-			publishNumbers(t, b, 1) // the output blocks
+			publishNumbers(t, b, 1)
+			time.Sleep(time.Second) // the output blocks
 			publishNumbers(t, b, published-1)
 			if tc.isInterrupted {
 				sub.interrupt()
@@ -268,4 +269,23 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Without a later message, the output must not stay in the buffer, even if the queue had more messages.
+func TestSubFlushesBeforeRepeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		r, w := io.Pipe()
+		sub := startSub(t, b, subFlags{subscription: subscriptionFlags{dropRepeats: true}}, subscriber.Config{}, w)
+		pub, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial})
+		testenv.Must(t, err)
+		defer pub.Close()
+		for range 100 {
+			testenv.Must(t, pub.PublishMsg(t.Context(), &publisher.Msg{Subject: "s", Header: publisher.Header{"Nats-Msg-Id": {"1"}}}))
+		}
+		_, err = r.Read(make([]byte, 1))
+		testenv.Must(t, err)
+		sub.interrupt()
+		sub.wantEnd(t, "context canceled")
+	})
 }

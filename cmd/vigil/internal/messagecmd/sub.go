@@ -49,9 +49,13 @@ const (
 	idLifetime    time.Duration = math.MaxInt64
 )
 
+// maxQueued limits the queue of each subscription, in bytes. After an outage, vigil pub sends its buffer of 8 MiB at once.
+// That is up to 760,000 messages, each of which counts as 128 bytes more in the queue.
+const maxQueued = 128 << 20
+
 // options returns the options for each subscription.
 func (f subscriptionFlags) options() []subscriber.Option {
-	var options []subscriber.Option
+	options := []subscriber.Option{subscriber.Reuse()} // the printer keeps no message
 	if f.queue != "" {
 		options = append(options, subscriber.Queue(f.queue))
 	}
@@ -199,6 +203,8 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	if err != nil {
 		return err
 	}
+	conn.MaxPending = -1 // no limit on the number of messages
+	conn.MaxPendingBytes = maxQueued
 	sub, err := conn.Subscriber(ctx, "vigil sub")
 	if err != nil {
 		return err
@@ -210,19 +216,19 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 // done. It closes sub.
 func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patterns []string, p *printer) error {
 	defer sub.Close()
-	in := feed{out: p, wait: f.wait}
+	var subs []*subscriber.Subscription
 	for _, pattern := range patterns {
 		s, err := sub.Subscribe(pattern, f.subscription.options()...)
 		if err != nil {
 			return err
 		}
-		in.subs = append(in.subs, s)
+		subs = append(subs, s)
 	}
 	if f.report {
 		p.report = &report{top: f.top, subjects: make(map[string]*traffic)}
 		defer p.showReports()() // starts now; prints the last report at the end
 	}
-	err := in.run(ctx)
+	err := newFeed(subs, p, f.wait).run(ctx)
 	flushErr := p.flush()
 	status := sub.Status()
 	left := closeAndCount(sub, p.printed)
