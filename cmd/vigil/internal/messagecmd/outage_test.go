@@ -289,3 +289,17 @@ func TestSubFlushesBeforeRepeats(t *testing.T) {
 		sub.wantEnd(t, "context canceled")
 	})
 }
+
+func TestSubCountFailsAfterAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		out := slowOutput{delay: time.Minute}
+		sub := startSub(t, b, subFlags{count: 20}, subscriber.Config{MaxPending: 10}, &out)
+		publishNumbers(t, b, 1)
+		time.Sleep(time.Second) // the output blocks
+		publishNumbers(t, b, 100)
+		time.Sleep(2 * time.Minute) // the output continues
+		publishNumbers(t, b, 10)
+		sub.wantEnd(t, "the output is incomplete")
+	})
+}

@@ -112,8 +112,10 @@ attempt, subject and error.
 
 --wait counts only the time in which the command has nothing to print, also during an
 outage. When that time is over, the exit status is 3 if the broker does not answer, or
-if fewer than --count messages have arrived. It is 1 if messages were dropped because
-the output was too slow. At every exit, the command reports the number of messages that
+if fewer than --count messages have arrived. After --wait or --count, it is 1 if
+messages were dropped because the output was too slow.
+
+At every exit, the command reports the number of messages that
 had arrived and were not printed.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
@@ -240,7 +242,7 @@ func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patt
 	}
 	switch {
 	case errors.Is(err, errEnough):
-		return flushErr
+		return cmp.Or(flushErr, errorOfDrops(left.dropped))
 	case errors.Is(err, errIdle):
 		return cmp.Or(flushErr, f.resultOfWait(status, p.printed, left.dropped))
 	}
@@ -271,8 +273,14 @@ func (f *subFlags) resultOfWait(status subscriber.Status, printed int, dropped i
 		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no message within %v (--wait), and no connection to the broker: %w", f.wait, status.Loss)}
 	case f.count > 0:
 		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d messages, then no other within %v (--wait)", printed, f.count, f.wait)}
-	case dropped > 0:
-		return errors.New("the output is incomplete: messages arrived faster than they could be printed")
 	}
-	return nil
+	return errorOfDrops(dropped)
+}
+
+// errorOfDrops returns an error if a queue has dropped messages.
+func errorOfDrops(dropped int64) error {
+	if dropped == 0 {
+		return nil
+	}
+	return errors.New("the output is incomplete: messages arrived faster than they could be printed")
 }
