@@ -1,7 +1,6 @@
 package messagecmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +89,7 @@ func startSub(t *testing.T, b *brokertest.Broker, f subFlags, cfg subscriber.Con
 	sub, err := subscriber.Connect(t.Context(), b.URL(), cfg)
 	testenv.Must(t, err)
 	return startCommand(t, &f.Flags, func(ctx context.Context) error {
-		return f.receive(ctx, sub, []string{"s"}, &printer{flags: &f, out: bufio.NewWriter(out)})
+		return f.receive(ctx, sub, []string{"s"}, newPrinter(&f, newInterruptibleWriter(ctx, out), false))
 	})
 }
 
@@ -241,14 +240,12 @@ func TestSubWaitEndsInAnOutage(t *testing.T) {
 func TestSubReportsDiscardedMessages(t *testing.T) {
 	const published = 1000
 	for _, tc := range []struct {
-		why           string
-		flags         subFlags
-		maxPending    int
-		isInterrupted bool
-		wantErr       string
-		wantNote      string // with the number of messages that were not printed
+		why        string
+		flags      subFlags
+		maxPending int
+		wantErr    string
+		wantNote   string // with the number of messages that were not printed
 	}{
-		{why: "interrupted", isInterrupted: true, wantErr: "context canceled", wantNote: "not printed: %d messages"},
 		{why: "--count", flags: subFlags{count: 900}, wantNote: "not printed: %d messages"},
 		{why: "a full queue", flags: subFlags{wait: time.Second}, maxPending: 10, wantErr: "the output is incomplete", wantNote: "dropped: %d messages"},
 	} {
@@ -259,9 +256,6 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 			publishNumbers(t, b, 1)
 			time.Sleep(time.Second) // the output blocks
 			publishNumbers(t, b, published-1)
-			if tc.isInterrupted {
-				sub.interrupt()
-			}
 			sub.wantEnd(t, tc.wantErr)
 			want := fmt.Sprintf(tc.wantNote, published-strings.Count(out.String(), "\n"))
 			if notes := read(t, sub.notes); !strings.Contains(notes, want) {
@@ -301,5 +295,28 @@ func TestSubCountFailsAfterAGap(t *testing.T) {
 		time.Sleep(2 * time.Minute) // the output continues
 		publishNumbers(t, b, 10)
 		sub.wantEnd(t, "the output is incomplete")
+	})
+}
+
+// The reader takes some output and then stops. The report includes the messages in the printer's buffer.
+func TestSubEndsWithABlockedOutput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		r, w := io.Pipe()
+		defer r.Close()
+		sub := startSub(t, b, subFlags{}, subscriber.Config{}, w)
+		for range 3 {
+			publishNumbers(t, b, 1000)
+		}
+		buffer := make([]byte, 1<<16)
+		n, err := r.Read(buffer)
+		testenv.Must(t, err)
+		time.Sleep(time.Second)
+		sub.interrupt()
+		sub.wantEnd(t, "context canceled")
+		want := fmt.Sprintf("not printed: %d messages", 3000-strings.Count(string(buffer[:n]), "\n"))
+		if notes := read(t, sub.notes); !strings.Contains(notes, want) {
+			t.Errorf("printed %q, want %q", notes, want)
+		}
 	})
 }

@@ -29,15 +29,35 @@ type printer struct {
 	flags    *subFlags
 	terminal bool // escape control characters
 
-	// Owned by the goroutine that calls print.
-	printed int // number of messages
-	files   int // --dump writes 1.json, 2.json, ...: the latest number
-
 	mu sync.Mutex
 
 	// Guarded by mu: showReports has a goroutine of its own.
-	out    *bufio.Writer
-	report *report // nil without --report-subjects
+	printed int // number of messages, including those in the buffer
+	written int // number of messages that have left the buffer
+	files   int // --dump writes 1.json, 2.json, ...: the latest number
+	out     *bufio.Writer
+	report  *report // nil without --report-subjects
+}
+
+// newPrinter returns a printer that counts the messages that reach out.
+func newPrinter(f *subFlags, out io.Writer, terminal bool) *printer {
+	p := &printer{flags: f, terminal: terminal}
+	p.out = bufio.NewWriter(notifyingWriter{out: out, onWritten: func() { p.written = p.printed }})
+	return p
+}
+
+// notifyingWriter calls onWritten after each successful write.
+type notifyingWriter struct {
+	out       io.Writer
+	onWritten func()
+}
+
+func (w notifyingWriter) Write(data []byte) (int, error) {
+	n, err := w.out.Write(data)
+	if err == nil {
+		w.onWritten()
+	}
+	return n, err
 }
 
 // errEnough is returned by print after the last message of --count. It is not a failure.
@@ -64,6 +84,13 @@ func (p *printer) print(ctx context.Context, m *subscriber.Msg) error {
 	return nil
 }
 
+// countWritten returns the number of messages that have reached the output.
+func (p *printer) countWritten() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.written
+}
+
 // flush writes the buffered output, so that a program that reads it gets the messages at once.
 func (p *printer) flush() error {
 	p.mu.Lock()
@@ -71,6 +98,7 @@ func (p *printer) flush() error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("write a message: %w", err)
 	}
+	p.written = p.printed // also the messages that needed no buffer
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package messagecmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -115,8 +114,10 @@ outage. When that time is over, the exit status is 3 if the broker does not answ
 if fewer than --count messages have arrived. After --wait or --count, it is 1 if
 messages were dropped because the output was too slow.
 
-At every exit, the command reports the number of messages that
-had arrived and were not printed.`,
+When the command ends by itself, or by SIGINT or SIGTERM, it reports the number of
+messages that had arrived and were not printed. After such a signal, it waits at most 1 s
+for a blocked standard output. If the reader closes the pipe, as head does, the command
+ends without a report.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
   vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
@@ -211,7 +212,7 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	if err != nil {
 		return err
 	}
-	return f.receive(ctx, sub, patterns, &printer{flags: f, out: bufio.NewWriter(os.Stdout), terminal: cli.Terminal(os.Stdout)})
+	return f.receive(ctx, sub, patterns, newPrinter(f, newInterruptibleWriter(ctx, os.Stdout), cli.Terminal(os.Stdout)))
 }
 
 // receive subscribes, and prints messages until it has printed --count messages, none has arrived for --wait, or ctx is
@@ -233,7 +234,7 @@ func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patt
 	err := newFeed(subs, p, f.wait).run(ctx)
 	flushErr := p.flush()
 	status := sub.Status()
-	left := closeAndCount(sub, p.printed)
+	left := closeAndCount(sub, p.countWritten())
 	if left.unprinted > 0 {
 		f.PrintNote(time.Now(), "not printed: "+units.Count(left.unprinted, "message")+" that had arrived")
 	}
