@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -19,4 +20,24 @@ func TestBrokerLogsWarnings(t *testing.T) {
 	if b.stdout.String() != printed {
 		t.Errorf("standard output has %q, want only the URL", b.stdout)
 	}
+}
+
+// The lines of -D are several times as long as a pipe's buffer.
+func TestBrokerWorksWhileItsLogIsNotRead(t *testing.T) {
+	t.Parallel()
+	b := start(t, nil, "", "broker", "-p", "-1", "-D")
+	b.stdout.awaitText(t, "\n")
+	url := strings.TrimSpace(b.stdout.String())
+	func() {
+		b.stderr.mu.Lock() // blocks the reader
+		defer b.stderr.mu.Unlock()
+		for range 200 {
+			c := rawconn.Dial(t, url)
+			c.Exchange(t, `CONNECT {"name":"`+strings.Repeat("n", 2000)+"\"}\r\nPING\r\n", "PONG")
+			c.Exchange(t, "NONSENSE\r\n", "-ERR")
+			c.Close()
+		}
+		rawconn.Dial(t, url).Exchange(t, "CONNECT {\"name\":\"last\"}\r\nPUB a 2000000\r\n", "Maximum Payload Violation")
+	}()
+	b.stderr.awaitText(t, "name=last")
 }

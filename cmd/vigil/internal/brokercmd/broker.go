@@ -89,7 +89,9 @@ are powers of 1024.`,
 			if flags.check {
 				return reportCheck(cmd.Root().Name(), flags.path, config)
 			}
-			log, err := openLog(cmd.Root().Name(), config)
+			stderr, flush := openStderr(cmd.Root().Name())
+			defer flush()
+			log, err := openLog(cmd.Root().Name(), config, stderr)
 			if err != nil {
 				return err
 			}
@@ -110,7 +112,7 @@ func reportCheck(program, path string, config *brokerConfig) error {
 	if config.file.Empty {
 		return fmt.Errorf("configuration file %s has no settings; write some, such as port: 4222, or start the broker without -c", path)
 	}
-	stderr := &brokerLog{program: program}
+	stderr := &brokerLog{program: program, out: logFile{stderr: os.Stderr}}
 	stderr.warn(config)
 	stderr.notice("configuration file " + path + " is valid")
 	return nil

@@ -3,6 +3,7 @@ package brokercmd
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"strings"
@@ -26,9 +27,9 @@ type brokerLog struct {
 	notices *slog.Logger
 }
 
-// openLog opens the log for a configuration.
-func openLog(program string, config *brokerConfig) (*brokerLog, error) {
-	b := &brokerLog{program: program}
+// openLog opens the log for a configuration. Without a log file, it writes to stderr.
+func openLog(program string, config *brokerConfig, stderr io.Writer) (*brokerLog, error) {
+	b := &brokerLog{program: program, out: logFile{stderr: stderr}}
 	if err := b.out.open(config.log.File); err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func (b *brokerLog) write(level slog.Level, text string) {
 		b.notices.Log(context.Background(), level, text)
 		return
 	}
-	fmt.Fprintf(os.Stderr, "%s: %s\n", b.program, text)
+	fmt.Fprintf(b.out.stderr, "%s: %s\n", b.program, text)
 }
 
 // warn writes the warnings about the configuration file, and one if streams are in a temporary
@@ -110,6 +111,8 @@ func (b *brokerLog) errorLines(prefix string, err error) {
 
 // logFile is an io.Writer for a file or standard error. The file can be replaced.
 type logFile struct {
+	stderr io.Writer // fixed after construction
+
 	mu   sync.Mutex
 	file *os.File // nil is standard error
 }
@@ -144,7 +147,7 @@ func (l *logFile) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file == nil {
-		return os.Stderr.Write(p)
+		return l.stderr.Write(p)
 	}
 	return l.file.Write(p)
 }
