@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -40,4 +41,30 @@ func TestBrokerWorksWhileItsLogIsNotRead(t *testing.T) {
 		rawconn.Dial(t, url).Exchange(t, "CONNECT {\"name\":\"last\"}\r\nPUB a 2000000\r\n", "Maximum Payload Violation")
 	}()
 	b.stderr.awaitText(t, "name=last")
+}
+
+func TestTestBrokerLogsAStaleClient(t *testing.T) {
+	t.Parallel()
+	b := start(t, nil, "", "test-broker", "--ping_interval", "100ms")
+	b.stdout.awaitText(t, "\n")
+	url := strings.Fields(b.stdout.String())[0]
+	rawconn.Dial(t, url).Exchange(t, "CONNECT {\"name\":\"audit\"}\r\n", "Stale Connection")
+	b.stderr.awaitText(t, `level=WARN msg="closed a stale client`)
+	b.stderr.awaitText(t, "name=audit")
+}
+
+// runTestBroker fails the test if standard error is not empty. With TLS, each fault interrupts a handshake.
+func TestTestBrokerDoesNotLogItsFaults(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]string{nil, {"--tls"}} {
+		url, control := runTestBroker(t, args...)
+		for _, fault := range []string{"crash", "kill", "reset"} {
+			rawconn.Dial(t, strings.Replace(url, "tls://", "nats://", 1))
+			for _, operation := range []string{fault, "restart"} {
+				if status, text := ask(t, http.MethodPost, control+"/v1/"+operation, ""); status >= http.StatusBadRequest {
+					t.Fatalf("%s: %d %s", operation, status, text)
+				}
+			}
+		}
+	}
 }

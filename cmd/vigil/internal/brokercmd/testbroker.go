@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
 	"sync"
@@ -43,7 +44,8 @@ func BrokerForTests() *cobra.Command {
 		Long: `Start a broker for tests. The test can make it crash, or fail in other ways, by
 HTTP requests. It listens on free ports of 127.0.0.1 and prints two lines: the URL
 that clients connect to, and the URL of the control, which takes the test's
-requests. SIGINT and SIGTERM stop it.
+requests. SIGINT and SIGTERM stop it. Warnings go to standard error, for example
+about each client that the broker closes as stale.
 
 With --by_hand, the broker listens on port 4222, where clients look for it by
 default. Enter crashes it without a FIN, as if its machine had lost power. The next
@@ -100,6 +102,10 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	b.broker.Name = uuid.NewString()
+	stderr, flush := openStderr(cmd.Root().Name())
+	defer flush()
+	// A crash, a kill or a reset causes no warning: to the broker, it looks like a client that disconnects.
+	b.broker.Logger = slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	cfg := faultproxy.Config{
 		StartBroker: func(addr net.Addr) (faultproxy.Backend, error) { return embedded.Start(b.broker, b.login, addr) },
 		Serve:       embedded.Serve,
