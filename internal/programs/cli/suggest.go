@@ -39,10 +39,13 @@ func similarCommands(cmd *cobra.Command, typed string) []string {
 }
 
 // similarFlags returns the flags of cmd that have typed as one of their words, such as --connection-name for "name".
+// It also returns a flag that differs from typed only in "-" and "_".
 func similarFlags(cmd *cobra.Command, typed string) []string {
 	var names []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden && slices.Contains(strings.Split(f.Name, "-"), typed) {
+		hasWord := slices.Contains(strings.Split(f.Name, "-"), typed)
+		hasSameWords := strings.ReplaceAll(f.Name, "_", "-") == strings.ReplaceAll(typed, "_", "-")
+		if !f.Hidden && (hasWord || hasSameWords) {
 			names = append(names, "--"+f.Name)
 		}
 	})

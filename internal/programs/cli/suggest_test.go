@@ -36,3 +36,14 @@ func TestUnknownCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestSimilarFlagsWithAnotherSeparator(t *testing.T) {
+	cmd := &cobra.Command{}
+	cmd.Flags().Bool("by_hand", false, "")
+	cmd.Flags().Bool("drop-repeats", false, "")
+	for typed, want := range map[string]string{"by-hand": "--by_hand", "drop_repeats": "--drop-repeats", "by-foot": ""} {
+		if got := strings.Join(similarFlags(cmd, typed), " "); got != want {
+			t.Errorf("--%s: %q, want %q", typed, got, want)
+		}
+	}
+}
