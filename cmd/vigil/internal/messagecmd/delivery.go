@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/internal/programs/cli"
 	"vigil/internal/units"
 	"vigil/publisher"
 )
@@ -47,6 +48,9 @@ func (d delivery) flush(ctx context.Context) error {
 	defer cancel()
 	for {
 		err := d.pub.Flush(ctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no answer within %v (--timeout)", d.timeout)}
+		}
 		if !d.resends || !isInterrupted(err) {
 			return err
 		}

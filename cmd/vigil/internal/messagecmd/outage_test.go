@@ -135,7 +135,7 @@ func TestPubReportsDroppedMessages(t *testing.T) {
 }
 
 func TestPubWaitsWithAFullBuffer(t *testing.T) {
-	for timeout, wantErr := range map[time.Duration]string{0: "", time.Second: "with a full buffer: context deadline exceeded"} {
+	for timeout, wantErr := range map[time.Duration]string{0: "", time.Second: "with a full buffer: no answer within 1s (--timeout)"} {
 		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			pub, input := startPub(t, b, pubFlags{timeout: timeout}, publisher.Config{AwayBuffer: 200})
