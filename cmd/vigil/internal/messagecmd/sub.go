@@ -208,11 +208,14 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	}
 	conn.MaxPending = -1 // no limit on the number of messages
 	conn.MaxPendingBytes = maxQueued
+	var last lastAttempt
+	conn.OnEvent = last.record(conn.OnEvent)
 	sub, err := conn.Subscriber(ctx, "vigil sub")
 	if err != nil {
 		return err
 	}
-	return f.receive(ctx, sub, patterns, newPrinter(f, newInterruptibleWriter(ctx, os.Stdout), cli.Terminal(os.Stdout)))
+	p := newPrinter(f, newInterruptibleWriter(ctx, os.Stdout), cli.Terminal(os.Stdout))
+	return last.explain(f.receive(ctx, sub, patterns, p))
 }
 
 // receive subscribes, and prints messages until it has printed --count messages, none has arrived for --wait, or ctx is
@@ -271,7 +274,7 @@ func closeAndCount(sub *subscriber.Subscriber, printed int) discarded {
 func (f *subFlags) resultOfWait(status subscriber.Status, printed int, dropped int64) error {
 	switch {
 	case status.State == subscriber.StateReconnecting:
-		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no message within %v (--wait), and no connection to the broker: %w", f.wait, status.Loss)}
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no message within %v (--wait), and %w: %w", f.wait, errNoConnection, status.Loss)}
 	case f.count > 0:
 		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d messages, then no other within %v (--wait)", printed, f.count, f.wait)}
 	}
