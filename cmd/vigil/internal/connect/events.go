@@ -5,6 +5,7 @@ import (
 
 	"vigil/internal/client"
 	"vigil/internal/client/eventfilter"
+	"vigil/internal/units"
 	"vigil/subscriber"
 )
 
@@ -48,4 +49,21 @@ func fatalText(e subscriber.Event) string {
 // isOrdinaryEnd reports whether e is the EventClosed with which each command ends, without unconfirmed messages.
 func isOrdinaryEnd(e subscriber.Event) bool {
 	return e.Kind == subscriber.EventClosed && e.Unconfirmed.Messages == 0
+}
+
+// describe returns the line for an event. resends is set if the command sends unconfirmed messages again.
+func describe(e subscriber.Event, resends bool) string {
+	if !resends || e.Unconfirmed.Messages == 0 {
+		return e.String()
+	}
+	messages := units.Count(e.Unconfirmed.Messages, "unconfirmed message")
+	rest := e
+	rest.Unconfirmed = subscriber.Tally{}
+	switch e.Kind {
+	case subscriber.EventLost:
+		return rest.String() + "; will send " + messages + " again"
+	case subscriber.EventResumed:
+		return rest.String() + "; sending " + messages + " again"
+	}
+	return e.String()
 }

@@ -33,3 +33,21 @@ func TestServerErrorIsPrintedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestDescribeUnconfirmedMessages(t *testing.T) {
+	for _, tc := range []struct {
+		kind    subscriber.EventKind
+		resends bool
+		want    string // the end of the line
+	}{
+		{subscriber.EventLost, true, "closed by peer; will send 3 unconfirmed messages again"},
+		{subscriber.EventResumed, true, "was missed; sending 3 unconfirmed messages again"},
+		{subscriber.EventResumed, false, " unconfirmed"},
+		{subscriber.EventClosed, true, " unconfirmed"},
+	} {
+		e := subscriber.Event{Kind: tc.kind, Loss: &subscriber.Loss{Cause: subscriber.CauseClosed}, Unconfirmed: subscriber.Tally{Messages: 3}}
+		if got := describe(e, tc.resends); !strings.HasSuffix(got, tc.want) {
+			t.Errorf("got %q, want %q at the end", got, tc.want)
+		}
+	}
+}

@@ -35,6 +35,7 @@ type Flags struct {
 	Console     *cli.Console
 	events      eventSelector
 	RepliesOnly bool // the command publishes only replies, and continues if the broker refuses one
+	Resends     bool // the command sends unconfirmed messages again
 }
 
 // defaultURL is the server URL if neither flags, environment nor context name one.
@@ -255,7 +256,7 @@ func (f *Flags) printEvent(e subscriber.Event) {
 		return // the command returns it as its error, which is printed then
 	}
 	for _, selected := range f.events.add(e) {
-		f.PrintNote(selected.At, selected.String())
+		f.PrintNote(selected.At, describe(selected, f.Resends))
 	}
 }
 

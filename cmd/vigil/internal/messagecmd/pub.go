@@ -228,6 +228,7 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 		return err
 	}
 	conn.Confirmed = f.confirmed
+	f.Resends = f.confirmed
 	ctx, cancel := conn.CancelOnRefusal(ctx)
 	defer cancel(nil)
 	pub, err := conn.Publisher(ctx, "vigil pub")
