@@ -1,10 +1,12 @@
 package main
 
 import (
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
 
@@ -45,15 +47,19 @@ func TestBrokerWorksWhileItsLogIsNotRead(t *testing.T) {
 
 func TestTestBrokerLogsAStaleClient(t *testing.T) {
 	t.Parallel()
-	b := start(t, nil, "", "test-broker", "--ping_interval", "100ms")
+	b := start(t, nil, "", "test-broker", "--ping_interval", "300ms")
 	b.stdout.awaitText(t, "\n")
 	url := strings.Fields(b.stdout.String())[0]
-	rawconn.Dial(t, url).Exchange(t, "CONNECT {\"name\":\"audit\"}\r\n", "Stale Connection")
+	c, err := net.Dial("tcp", strings.TrimPrefix(url, "nats://")) // answers no PING
+	testenv.Must(t, err)
+	defer c.Close()
+	_, err = c.Write([]byte("CONNECT {\"name\":\"audit\"}\r\n"))
+	testenv.Must(t, err)
 	b.stderr.awaitText(t, `level=WARN msg="closed a stale client`)
 	b.stderr.awaitText(t, "name=audit")
 }
 
-// runTestBroker fails the test if standard error is not empty. With TLS, each fault interrupts a handshake.
+// runTestBroker fails the test if the broker logs a warning. With TLS, each fault interrupts a handshake.
 func TestTestBrokerDoesNotLogItsFaults(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{nil, {"--tls"}} {

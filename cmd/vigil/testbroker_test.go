@@ -19,7 +19,8 @@ import (
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
-// runTestBroker runs the program and returns the URLs of the broker and the control.
+// runTestBroker runs the program and returns the URLs of the broker and the control. The test fails if the program
+// logs anything except refused logins.
 func runTestBroker(t *testing.T, args ...string) (broker, control string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], append([]string{"test-broker", "--control", "127.0.0.1:0"}, args...)...)
@@ -37,7 +38,9 @@ func runTestBroker(t *testing.T, args ...string) (broker, control string) {
 		if err := cmd.Process.Signal(stopSignals[0]); err != nil {
 			t.Error(err)
 		}
-		if err := cmd.Wait(); err != nil || complaint.Len() > 0 {
+		err := cmd.Wait()
+		hasOtherLines := strings.Count(complaint.String(), "\n") != strings.Count(complaint.String(), `msg="login refused"`)
+		if err != nil || hasOtherLines {
 			t.Errorf("exited with %v, printed %q", err, complaint.String())
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"net"
 	"sync"
@@ -104,8 +103,7 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 	b.broker.Name = uuid.NewString()
 	stderr, flush := openStderr(cmd.Root().Name())
 	defer flush()
-	// A crash, a kill or a reset causes no warning: to the broker, it looks like a client that disconnects.
-	b.broker.Logger = slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	b.broker.Logger = testBrokerLogger(stderr)
 	cfg := faultproxy.Config{
 		StartBroker: func(addr net.Addr) (faultproxy.Backend, error) { return embedded.Start(b.broker, b.login, addr) },
 		Serve:       embedded.Serve,
