@@ -35,6 +35,7 @@ type Flags struct {
 	Console     *cli.Console
 	events      eventSelector
 	RepliesOnly bool // the command publishes only replies, and continues if the broker refuses one
+	Resends     bool // the command sends unconfirmed messages again
 }
 
 // defaultURL is the server URL if neither flags, environment nor context name one.
@@ -130,6 +131,8 @@ type Connector struct {
 	OnEvent     func(subscriber.Event) // prints an event; nil prints none
 	Confirmed   bool                   // publisher.Config.Confirmed
 
+	MaxPending, MaxPendingBytes int // as in subscriber.Config
+
 	noSecondLine, ignoreAnnounced bool // only for subscribers
 }
 
@@ -187,7 +190,7 @@ func (c Connector) Subscriber(ctx context.Context, name string) (s *subscriber.S
 	err = c.connectAndReport(ctx, func(onEvent func(subscriber.Event)) error {
 		s, err = subscriber.Connect(ctx, c.url, subscriber.Config{Name: cmp.Or(c.Name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
 			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
-			NoSecondLine: c.noSecondLine, IgnoreAnnounced: c.ignoreAnnounced})
+			NoSecondLine: c.noSecondLine, IgnoreAnnounced: c.ignoreAnnounced, MaxPending: c.MaxPending, MaxPendingBytes: c.MaxPendingBytes})
 		return err
 	})
 	return s, err
@@ -253,7 +256,7 @@ func (f *Flags) printEvent(e subscriber.Event) {
 		return // the command returns it as its error, which is printed then
 	}
 	for _, selected := range f.events.add(e) {
-		f.PrintNote(selected.At, selected.String())
+		f.PrintNote(selected.At, describe(selected, f.Resends))
 	}
 }
 

@@ -1,7 +1,6 @@
 package messagecmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -49,9 +48,13 @@ const (
 	idLifetime    time.Duration = math.MaxInt64
 )
 
+// maxQueued limits the queue of each subscription, in bytes. After an outage, vigil pub sends its buffer of 8 MiB at once.
+// That is up to 760,000 messages, each of which counts as 128 bytes more in the queue.
+const maxQueued = 128 << 20
+
 // options returns the options for each subscription.
 func (f subscriptionFlags) options() []subscriber.Option {
-	var options []subscriber.Option
+	options := []subscriber.Option{subscriber.Reuse()} // the printer keeps no message
 	if f.queue != "" {
 		options = append(options, subscriber.Queue(f.queue))
 	}
@@ -108,9 +111,13 @@ attempt, subject and error.
 
 --wait counts only the time in which the command has nothing to print, also during an
 outage. When that time is over, the exit status is 3 if the broker does not answer, or
-if fewer than --count messages have arrived. It is 1 if messages were dropped because
-the output was too slow. At every exit, the command reports the number of messages that
-had arrived and were not printed.`,
+if fewer than --count messages have arrived. After --wait or --count, it is 1 if
+messages were dropped because the output was too slow.
+
+When the command ends by itself, or by SIGINT or SIGTERM, it reports the number of
+messages that had arrived and were not printed. After such a signal, it waits at most 1 s
+for a blocked standard output. If the reader closes the pipe, as head does, the command
+ends without a report.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
   vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
@@ -199,33 +206,38 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	if err != nil {
 		return err
 	}
+	conn.MaxPending = -1 // no limit on the number of messages
+	conn.MaxPendingBytes = maxQueued
+	var last lastAttempt
+	conn.OnEvent = last.record(conn.OnEvent)
 	sub, err := conn.Subscriber(ctx, "vigil sub")
 	if err != nil {
 		return err
 	}
-	return f.receive(ctx, sub, patterns, &printer{flags: f, out: bufio.NewWriter(os.Stdout), terminal: cli.Terminal(os.Stdout)})
+	p := newPrinter(f, newInterruptibleWriter(ctx, os.Stdout), cli.Terminal(os.Stdout))
+	return last.explain(f.receive(ctx, sub, patterns, p))
 }
 
 // receive subscribes, and prints messages until it has printed --count messages, none has arrived for --wait, or ctx is
 // done. It closes sub.
 func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patterns []string, p *printer) error {
 	defer sub.Close()
-	in := feed{out: p, wait: f.wait}
+	var subs []*subscriber.Subscription
 	for _, pattern := range patterns {
 		s, err := sub.Subscribe(pattern, f.subscription.options()...)
 		if err != nil {
 			return err
 		}
-		in.subs = append(in.subs, s)
+		subs = append(subs, s)
 	}
 	if f.report {
 		p.report = &report{top: f.top, subjects: make(map[string]*traffic)}
 		defer p.showReports()() // starts now; prints the last report at the end
 	}
-	err := in.run(ctx)
+	err := newFeed(subs, p, f.wait).run(ctx)
 	flushErr := p.flush()
 	status := sub.Status()
-	left := closeAndCount(sub, p.printed)
+	left := closeAndCount(sub, p.countWritten())
 	if left.unprinted > 0 {
 		f.PrintNote(time.Now(), "not printed: "+units.Count(left.unprinted, "message")+" that had arrived")
 	}
@@ -234,7 +246,7 @@ func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patt
 	}
 	switch {
 	case errors.Is(err, errEnough):
-		return flushErr
+		return cmp.Or(flushErr, errorOfDrops(left.dropped))
 	case errors.Is(err, errIdle):
 		return cmp.Or(flushErr, f.resultOfWait(status, p.printed, left.dropped))
 	}
@@ -262,11 +274,17 @@ func closeAndCount(sub *subscriber.Subscriber, printed int) discarded {
 func (f *subFlags) resultOfWait(status subscriber.Status, printed int, dropped int64) error {
 	switch {
 	case status.State == subscriber.StateReconnecting:
-		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no message within %v (--wait), and no connection to the broker: %w", f.wait, status.Loss)}
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no message within %v (--wait), and %w: %w", f.wait, errNoConnection, status.Loss)}
 	case f.count > 0:
 		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d messages, then no other within %v (--wait)", printed, f.count, f.wait)}
-	case dropped > 0:
-		return errors.New("the output is incomplete: messages arrived faster than they could be printed")
 	}
-	return nil
+	return errorOfDrops(dropped)
+}
+
+// errorOfDrops returns an error if a queue has dropped messages.
+func errorOfDrops(dropped int64) error {
+	if dropped == 0 {
+		return nil
+	}
+	return errors.New("the output is incomplete: messages arrived faster than they could be printed")
 }
