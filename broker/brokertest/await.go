@@ -135,9 +135,11 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 // again and keeps the old connection open. It is also enough if the broker has closed the old
 // connection with 'Stale Connection'.
 //
-// A silent broker cannot see which client dials it. A dial counts for a client whose PING has got no PONG,
-// so start no other client between the fault and AwaitStale. After the first client has detected the fault,
-// dials count only for Vigil's own clients: the others must close their old connections.
+// A silent broker cannot see which client dials it, so start no other client between the fault and AwaitStale.
+// A dial counts only for a client whose PING has got no PONG. If several clients have lost their connections,
+// dials count only for Vigil's subscribers and publishers, and by their number: use one client to test a
+// detection time. Other clients must then close their old connections, or move to another server. nats.go with
+// the guard closes its connection about 10 s after the fault.
 //
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.

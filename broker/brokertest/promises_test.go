@@ -119,6 +119,28 @@ func TestDialsOfOthersAreNoDetection(t *testing.T) {
 	})
 }
 
+// The guard dials while its old connection is open. A client that only sends PINGs must not get the credit.
+func TestDialCountsForNoneOfTwoClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		deaf, good := scripted(t, b, "a"), scripted(t, b, "b")
+		b.Crash(t)
+		deaf.say("PING\r\n")
+		good.say("PING\r\n")
+		for range 2 {
+			synctest.Wait()
+			conn, err := b.InProcessConn()
+			testenv.Must(t, err)
+			defer conn.Close()
+		}
+		wantNamed(t, "a b", b.AwaitStale)
+		good.Conn.Close()
+		wantNamed(t, "a", b.AwaitStale)
+		deaf.Conn.Close()
+		b.AwaitStale(t)
+	})
+}
+
 // Vigil's clients keep their silent connections, so only their dials show that they have noticed.
 func TestSeveralOfVigilsClientsNotice(t *testing.T) {
 	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {

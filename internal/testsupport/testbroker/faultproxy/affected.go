@@ -110,8 +110,8 @@ func (c *conn) heldLocked() bool { return c.flow(ToBroker).held || c.flow(FromBr
 //
 //   - The old connection has a PING without a PONG.
 //   - There are more new connections than clients that are known to have noticed the fault.
-//   - If there is such a client, the old connection is of one of Vigil's clients, which are known to keep it
-//     open. The numbers prove too little then: nats.go leaves a connection open for each failed attempt.
+//   - No other client can have dialed, or the old connection is of one of Vigil's clients, which always have a
+//     heartbeat. For other clients the numbers prove nothing: one client can have several dials open.
 func (p *Proxy) matchRedialLocked(c *conn) {
 	if p.ownFault == nil {
 		return
@@ -139,11 +139,36 @@ func (p *Proxy) matchRedialLocked(c *conn) {
 			dialer = l.record
 		}
 	}
-	if dialer == nil || redials <= noticed || noticed > 0 && !dialer.library.isVigil {
+	if dialer == nil || redials <= noticed {
+		return
+	}
+	if !dialer.library.isVigil && p.hasOtherDialerLocked(c, dialer) {
 		return
 	}
 	dialer.redialed = time.Now()
 	p.logEvent(dialer, "has noticed: it dials again, and keeps this connection open")
+}
+
+// hasOtherDialerLocked reports whether the new connection c may belong to another client than that of old.
+// Each client in the cluster whose connection does not work may dial.
+func (p *Proxy) hasOtherDialerLocked(c *conn, old *record) bool {
+	known := slices.Concat(p.ownFault.required(), p.lastFault.required())
+	others := slices.DeleteFunc(known, func(l lostConn) bool {
+		return l.record == old || c.rec.hasConnect && l.name != c.rec.name
+	})
+	return len(p.brokenLocked(others)) > 0
+}
+
+// brokenLocked returns the connections in all that are closed or silent now.
+func (p *Proxy) brokenLocked(all []lostConn) []lostConn {
+	conns := make(map[*record]*conn)
+	for c := range p.conns {
+		conns[c.rec] = c
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(l lostConn) bool {
+		c := conns[l.record]
+		return c != nil && c.state == stateOpen && !c.heldLocked() && !c.clientClosedLocked()
+	})
 }
 
 // awaitsPongLocked reports whether the client may have sent a PING that has got no PONG. The proxy cannot see
