@@ -112,3 +112,20 @@ func TestSecondConnectionTakesOver(t *testing.T) {
 	join(t, servers[2], "app")
 	servers[0].AwaitReconnect(t)
 }
+
+// A replica at a healthy server reconnects. That is not the move of the replica at the crashed server.
+func TestReconnectOfAReplicaIsNoMove(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2)
+	join(t, servers[0], "app")
+	healthy := join(t, servers[1], "app")
+	servers[0].AwaitSubscribers(t, "orders.>", 2)
+	servers[0].Crash(t)
+	healthy.Conn.Close()
+	again := join(t, servers[1], "app")
+	again.say("PING\r\n") // its PONG shows that the SUB was accepted
+	again.want("PONG\r\n")
+	wantFailure(t, "1 did not", func(t testing.TB) { servers[0].AwaitStale(t, briefly) })
+	join(t, servers[1], "app")
+	servers[0].AwaitStale(t)
+}

@@ -199,6 +199,13 @@ func (p *Proxy) matchMovesLocked() {
 	if len(unaware) == 0 {
 		return
 	}
+	// A new connection may also replace one that the fault has not affected, such as a replica's at another server.
+	isHit := make(map[*record]bool)
+	for _, l := range a.hit {
+		isHit[l.record] = true
+	}
+	others := slices.DeleteFunc(slices.Clone(a.expected), func(l lostConn) bool { return isHit[l.record] || !l.used })
+	noticed = append(noticed, p.brokenLocked(others)...)
 	// An unused connection may be a standby connection, which a client opens while it only suspects the broker.
 	fresh := slices.DeleteFunc(p.workingLocked(), func(w lostConn) bool { return w.id <= a.lastID || w.idle })
 	for _, r := range matchMoves(noticed, unaware, fresh) {
