@@ -102,8 +102,9 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 // Each one must use the same name, and have the same subscriptions and queue groups as before. In a
 // cluster, it may use any server. AwaitReconnect returns the times of the slowest client.
 //
-// Inboxes for replies are ignored. These are subjects that begin with _INBOX, and subjects with a random token
-// after a prefix that a client has used for the reply to a request.
+// Inboxes for replies are ignored. These are subjects that begin with _INBOX. If a client has sent a request with
+// the reply subject PREFIX.RANDOM or PREFIX.RANDOM.TOKEN, they are also that subject, and PREFIX.RANDOM and
+// PREFIX.RANDOM.* with any random token.
 //
 // It also waits for clients that have not reconnected after an earlier fault. If your test has stopped
 // such a client, wait for the others by their names: see [By].

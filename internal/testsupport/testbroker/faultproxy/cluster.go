@@ -24,7 +24,7 @@ type Cluster struct {
 	handshakes int           // how many connections were sent their first PONG
 	changed    chan struct{} // closed and replaced after each change, to wake waiting goroutines
 	timeline   timeline
-	inboxes    inboxPrefixes
+	inboxes    inboxes
 	messages   messages       // sent with Publish
 	lastFault  *affectedConns // the last fault that affected a client, or nil
 	reported   bool           // a method has returned the timeline for a failed test
@@ -45,7 +45,7 @@ func NewCluster(size int, awaitInterest func(context.Context) error) *Cluster {
 		awaitInterest: awaitInterest,
 		conns:         make(map[*conn]struct{}),
 		changed:       make(chan struct{}),
-		inboxes:       make(inboxPrefixes),
+		inboxes:       newInboxes(),
 	}
 }
 

@@ -4,7 +4,7 @@ import "testing"
 
 func TestInboxPrefixes(t *testing.T) {
 	const random, other = "K2tPwA0qyNQeFzVb7LmXc1", "Zr81hGuYx4TTcaO6pWd9Qe"
-	known := make(inboxPrefixes)
+	known := newInboxes()
 	for _, reply := range []string{"shop." + random + ".x7", "a.b." + random, "py." + random + "." + other, "replies.billing", random} {
 		known.learn(reply)
 	}
@@ -14,6 +14,10 @@ func TestInboxPrefixes(t *testing.T) {
 		"shop." + other + ".*":          true,
 		"a.b." + other:                  true,
 		"py." + other:                   true,
+		"_INBOX_dev." + other:           true,
+		"shop." + random + ".x7":        true,
+		"shop." + random + ".commands":  false,
+		"shop." + random + ".>":         false,
 		"shop.>":                        false,
 		"shop.changes_of_all_addresses": false,
 		"devices." + other:              false,

@@ -47,7 +47,7 @@ type record struct {
 
 	subs    map[string]*subscription // by sid
 	pings   pingQueue
-	inboxes inboxPrefixes // shared by all connections
+	inboxes inboxes // shared by all connections
 
 	lines transcript
 }

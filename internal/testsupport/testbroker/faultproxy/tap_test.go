@@ -86,7 +86,7 @@ func FuzzTap(f *testing.F) {
 			if !slices.Equal(got, want) {
 				t.Errorf("byte by byte: got %+v, want %+v", got, want)
 			}
-			r := &record{subs: map[string]*subscription{}, inboxes: inboxPrefixes{}}
+			r := &record{subs: map[string]*subscription{}, inboxes: newInboxes()}
 			for _, e := range whole.feed(nil) {
 				r.beforeSend(time.Time{}, ToBroker, &e)
 				r.afterDelivery(ToBroker, &e)
