@@ -40,9 +40,9 @@ func newWait(bounds []Bound) (w wait) {
 // -timeout), or 30 s if there is no deadline. In a testing/synctest bubble the default is 1 h of
 // virtual time.
 //
-// For AwaitStale, d also counts from the last fault: the wait fails if a client has needed longer, even if
-// the test calls it later. The same holds for AwaitReconnect of a server that is still down, whose clients
-// move to other servers of a cluster.
+// For AwaitStale, d also counts from the fault that affected a client: the wait fails if the client has needed
+// longer, even if the test calls it later. The same holds for AwaitReconnect of a server that is still down,
+// whose clients move to other servers of a cluster.
 func Within(d time.Duration) Bound { return func(w *wait) { w.within = d } }
 
 // By makes a wait consider only the clients with this connection name.

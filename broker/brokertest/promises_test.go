@@ -55,6 +55,20 @@ func TestLimitCountsFromTheFault(t *testing.T) {
 	})
 }
 
+func TestLaterFaultDoesNotExtendTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		slow := scripted(t, b, "slow")
+		b.Client("slow").Crash(t)
+		time.Sleep(3 * time.Second)
+		scripted(t, b, "other")
+		b.Client("other").Reset(t)
+		slow.Conn.Close()
+		wantFailure(t, "did not notice Crash", func(t testing.TB) { b.AwaitStale(t, brokertest.Within(2*time.Second), brokertest.By("slow")) })
+		b.AwaitStale(t, brokertest.Within(3*time.Second), brokertest.By("slow"))
+	})
+}
+
 func TestBackDoesNotDependOnTheCall(t *testing.T) {
 	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
 		old := connectInMemory(t, b, nats.NoReconnect())

@@ -20,7 +20,8 @@ import (
 // and no such client was connected when that began, or the proxy closed the connections before the
 // clients noticed the fault.
 //
-// If limit is not 0, AwaitStale fails if a client has needed more time than that after the last fault.
+// If limit is not 0, AwaitStale fails if a client has needed more time than that after the fault
+// that affected it.
 func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration) error {
 	p.mu.Lock()
 	a, own := p.lastFault, p.ownFault
@@ -39,7 +40,7 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 			return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return (name == "" || r.name == name) && !r.staleAt.IsZero() })
 		}
 		p.matchMovesLocked()
-		d = newDetection(p.hitLocked(name), p.lastFault.at, limit)
+		d = newDetection(p.hitLocked(name), limit)
 		// If there are late connections, waiting is useless: their clients can no longer detect the fault.
 		return len(d.late) > 0 || d.total > 0 && len(d.unaware) == 0
 	}, func() (string, []*record) {
@@ -64,25 +65,25 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 			len(d.late), units.Count(d.total, "client"), d.late[0].fault.name, joinSome(d.late, lostConn.String)), recordsOf(d.late), nil)
 	case len(d.slow) > 0:
 		describe := func(l lostConn) string {
-			return l.describe() + " after " + humantime.Seconds(l.detectedAt().Sub(p.lastFault.at))
+			return l.describe() + " after " + humantime.Seconds(l.detectedAt().Sub(l.fault.at))
 		}
 		return p.errorLocked(fmt.Sprintf("await stale: %d of %s did not notice %s within %s: %s",
-			len(d.slow), units.Count(d.total, "client"), p.lastFault.name, limit, joinSome(d.slow, describe)), recordsOf(d.slow), nil)
+			len(d.slow), units.Count(d.total, "client"), d.slow[0].fault.name, limit, joinSome(d.slow, describe)), recordsOf(d.slow), nil)
 	case len(d.closed) > 0 && len(d.closed) == d.total:
 		return fmt.Errorf("await stale: %s has closed the connections itself, so clients had nothing to detect", p.lastFault.name)
 	}
 	return nil
 }
 
-// hitLocked returns the connections that AwaitStale waits for: those of the last fault in the cluster and,
-// while this broker is silent, those of its own last fault. If name is not "", it returns only those of the
+// hitLocked returns the connections that AwaitStale waits for: those of the last fault in the cluster, and
+// those of this broker's last fault. If name is not "", it returns only those of the
 // client with that name.
 func (p *Proxy) hitLocked(name string) []lostConn {
 	if p.lastFault == nil {
 		return nil
 	}
 	hit := withFault(p.lastFault.hit, name)
-	if p.ownFault == nil || p.ownFault == p.lastFault || !p.silentLocked() {
+	if p.ownFault == nil || p.ownFault == p.lastFault {
 		return hit
 	}
 	for _, l := range withFault(p.ownFault.hit, name) {

@@ -109,12 +109,12 @@ type detection struct {
 	closed  []lostConn // closed by a fault such as Kill
 }
 
-// newDetection sorts hit. Clients must notice within limit after start; 0 means no limit.
-func newDetection(hit []lostConn, start time.Time, limit time.Duration) detection {
+// newDetection sorts hit. Clients must notice within limit after their fault; 0 means no limit.
+func newDetection(hit []lostConn, limit time.Duration) detection {
 	d := detection{total: len(hit)}
 	for _, l := range hit {
 		switch {
-		case limit > 0 && l.detectedAt().Sub(start) > limit:
+		case limit > 0 && l.detectedAt().Sub(l.fault.at) > limit:
 			d.slow = append(d.slow, l)
 		case l.noticed():
 		case !l.closedByProxy:
