@@ -22,7 +22,8 @@ func (b *Broker) Publish(t testing.TB, subject string, data []byte) (id int) {
 // AssertDelivered for this. A message that is still on its way counts as missed, so call AwaitIdle first.
 //
 // Messages are recognized by their subject and payload, so use a different payload for each message.
-// If the broker maps the subject, the payload is enough, unless a client has published it, too.
+// If the broker maps the subject, the payload is enough, unless a client has ever published it, too, or
+// clients have published 65,536 different payloads.
 // Only the last 65,536 messages are remembered.
 //
 // A message that a fault has cut off is missed, too. With TLS, a message counts as sent only with the whole record

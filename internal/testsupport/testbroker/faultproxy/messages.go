@@ -22,7 +22,10 @@ type messages struct {
 	// key in list has an entry, even if it is empty.
 	undelivered map[messageKey][]int
 	payloads    map[uint64]*payloadUse // by checksum
-	lastPublish time.Time              // when the last Publish returned
+	// fromClients has the checksums of the payloads that clients have published, at most messagesLimit. A stream
+	// can deliver such a message at any later time.
+	fromClients map[uint64]bool
+	lastPublish time.Time // when the last Publish returned
 }
 
 // messageKey is what the proxy recognizes a message by.
@@ -40,9 +43,6 @@ type message struct {
 type payloadUse struct {
 	subjects []string          // those of Publish, in the order of their first use
 	mapped   map[string]string // the subject of Publish, by the subject at delivery
-	// isShared is set if a client has published this payload, too. A message with another subject may
-	// then be the client's.
-	isShared bool
 }
 
 // add adds a message that is published to subj, and returns its number.
@@ -91,12 +91,12 @@ func (m *messages) drop(n int) {
 // messages have the same subject and payload, it chooses the oldest that was sent to no client yet. It
 // returns 0 for other operations, and for messages that were not sent with Publish.
 func (m *messages) markDelivered(d Direction, op *operation) int {
-	use := m.payloads[op.sum]
-	if use == nil {
+	if d == ToBroker {
+		m.addFromClient(op)
 		return 0
 	}
-	if d == ToBroker {
-		use.isShared = true
+	use := m.payloads[op.sum]
+	if use == nil {
 		return 0
 	}
 	key := messageKey{op.subject, op.sum}
@@ -112,11 +112,29 @@ func (m *messages) markDelivered(d Direction, op *operation) int {
 	return ids[0]
 }
 
+// addFromClient records the payload of op, if op publishes a message.
+func (m *messages) addFromClient(op *operation) {
+	isPublish := op.kind == wire.Pub || op.kind == wire.HPub
+	if !isPublish || len(m.fromClients) == messagesLimit {
+		return
+	}
+	if m.fromClients == nil {
+		m.fromClients = make(map[uint64]bool)
+	}
+	m.fromClients[op.sum] = true
+}
+
+// mayBeFromClient reports whether a client may have published a payload. If fromClients is full, that is true
+// of every payload.
+func (m *messages) mayBeFromClient(sum uint64) bool {
+	return m.fromClients[sum] || len(m.fromClients) == messagesLimit
+}
+
 // subjectBeforeMapping returns the subject under which Publish has sent the payload of op, or "" if op is
 // not from Publish. Among several subjects, it chooses the newest one with an undelivered message.
 func (m *messages) subjectBeforeMapping(use *payloadUse, op *operation) string {
 	isStatus := op.kind == wire.HMsg && op.sum == sumOf(nil) // such as "no responders"
-	if use.isShared || isStatus {
+	if m.mayBeFromClient(op.sum) || isStatus {
 		return ""
 	}
 	if subj, ok := use.mapped[op.subject]; ok {

@@ -243,6 +243,18 @@ func TestMappedMessagesAreMatched(t *testing.T) {
 	}
 }
 
+// A stream delivers a client's older message. That is not the mapped form of a lost one with the same payload.
+func TestReplayHidesNoLostMessage(t *testing.T) {
+	var m messages
+	toTap, fromTap := newTap(wire.FromClient), newTap(wire.FromBroker)
+	m.markDelivered(ToBroker, &toTap.feed([]byte("PUB stored 1\r\nx\r\n"))[0])
+	m.add("lost", []byte("x"))
+	m.markDelivered(FromBroker, &fromTap.feed([]byte("MSG stored 1 1\r\nx\r\n"))[0])
+	if got := m.missed("lost"); !slices.Equal(got, []int{1}) {
+		t.Errorf("missed are %v", got)
+	}
+}
+
 func TestMessagesAreMatched(t *testing.T) {
 	var m messages
 	for _, data := range []string{"x", "y", "x"} {
