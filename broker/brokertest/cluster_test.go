@@ -129,3 +129,22 @@ func TestReconnectOfAReplicaIsNoMove(t *testing.T) {
 	join(t, servers[1], "app")
 	servers[0].AwaitStale(t)
 }
+
+func TestEachServerKeepsItsFault(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2)
+	join(t, servers[0], "a")
+	join(t, servers[1], "b")
+	servers[0].Kill(t)
+	join(t, servers[1], "a")
+	servers[1].Client("b").Reset(t)
+	for _, b := range servers {
+		b.AwaitReconnect(t, brokertest.By("a"))
+		wantFailure(t, `1 is not: "b"`, func(t testing.TB) { b.AwaitReconnect(t, briefly) })
+	}
+	join(t, servers[1], "b")
+	if r := servers[0].AwaitReconnect(t); !strings.HasPrefix(r.Fault, "Kill") {
+		t.Errorf("the times are those of %q", r.Fault)
+	}
+	wantFailure(t, "and the limit is 1µs", func(t testing.TB) { servers[0].AwaitReconnect(t, brokertest.Within(time.Microsecond)) })
+}

@@ -63,6 +63,8 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 		}
 	}
 	sortByID(a.hit)
+	p.serverFaults = slices.DeleteFunc(p.serverFaults, func(old *affectedConns) bool { return old == p.ownFault })
+	p.serverFaults = append(p.serverFaults, a)
 	p.lastFault = a
 	p.ownFault = a
 	for c := range p.ownConns {

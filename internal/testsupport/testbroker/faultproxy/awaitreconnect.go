@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"vigil/internal/humantime"
@@ -32,17 +33,46 @@ type Reconnect struct {
 //
 // If limit is not 0, and the clients have moved to other servers because this one is still down, they must
 // have done so within limit after the fault.
-func (p *Proxy) AwaitReconnect(ctx context.Context, name string, limit time.Duration) (Reconnect, error) {
+//
+// In a cluster, AwaitReconnect also waits for the last fault of this server, and returns its times.
+func (p *Proxy) AwaitReconnect(ctx context.Context, name string, limit time.Duration) (r Reconnect, err error) {
+	faults, err := p.awaitedFaults(name)
+	if err != nil {
+		return Reconnect{}, err
+	}
+	for _, a := range faults {
+		r, err = p.awaitReconnectAfter(ctx, a, name, limit)
+		if err != nil {
+			return Reconnect{}, err
+		}
+	}
+	return r, nil
+}
+
+// awaitedFaults returns the newest fault in the cluster that affected the client called name, or any client if
+// name is "". After it comes the last fault of this server, if that is another one and affected the client, too.
+func (p *Proxy) awaitedFaults(name string) ([]*affectedConns, error) {
 	p.mu.Lock()
-	a := p.lastFault
-	p.mu.Unlock()
-	if a == nil {
-		return Reconnect{}, errors.New("await reconnect: there was no fault yet while a client was connected")
+	defer p.mu.Unlock()
+	if p.lastFault == nil {
+		return nil, errors.New("await reconnect: there was no fault yet while a client was connected")
 	}
+	var faults []*affectedConns
+	for _, a := range slices.Backward(p.serverFaults) {
+		isAffected := len(withFault(a.expected, name)) > 0
+		if isAffected && (len(faults) == 0 || a == p.ownFault) {
+			faults = append(faults, a)
+		}
+	}
+	if len(faults) == 0 {
+		return nil, fmt.Errorf("await reconnect: no client named %q was connected at %s", name, p.lastFault.text)
+	}
+	return faults, nil
+}
+
+// awaitReconnectAfter is AwaitReconnect for the fault a.
+func (p *Proxy) awaitReconnectAfter(ctx context.Context, a *affectedConns, name string, limit time.Duration) (Reconnect, error) {
 	lost := withFault(a.expected, name)
-	if len(lost) == 0 {
-		return Reconnect{}, fmt.Errorf("await reconnect: no client named %q was connected at %s", name, a.text)
-	}
 	var m matching
 	checks := 0
 	err := p.await(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {

@@ -16,18 +16,19 @@ type Cluster struct {
 	started       time.Time
 	awaitInterest func(context.Context) error
 
-	mu         sync.Mutex // guards the fields below, and every Proxy, conn and record
-	joined     int        // number of proxies that were started
-	conns      map[*conn]struct{}
-	ended      []*record     // closed connections, the oldest first
-	lastID     int           // id of the newest connection
-	handshakes int           // how many connections were sent their first PONG
-	changed    chan struct{} // closed and replaced after each change, to wake waiting goroutines
-	timeline   timeline
-	inboxes    inboxes
-	messages   messages       // sent with Publish
-	lastFault  *affectedConns // the last fault that affected a client, or nil
-	reported   bool           // a method has returned the timeline for a failed test
+	mu           sync.Mutex // guards the fields below, and every Proxy, conn and record
+	joined       int        // number of proxies that were started
+	conns        map[*conn]struct{}
+	ended        []*record     // closed connections, the oldest first
+	lastID       int           // id of the newest connection
+	handshakes   int           // how many connections were sent their first PONG
+	changed      chan struct{} // closed and replaced after each change, to wake waiting goroutines
+	timeline     timeline
+	inboxes      inboxes
+	messages     messages         // sent with Publish
+	lastFault    *affectedConns   // the last fault that affected a client, or nil
+	serverFaults []*affectedConns // the ownFault of each server that has one, the oldest first
+	reported     bool             // a method has returned the timeline for a failed test
 }
 
 // Member is a [Backend] that belongs to a cluster.
