@@ -77,6 +77,10 @@ func (s *faults) Bandwidth(t testing.TB, bytesPerSecond int) {
 // SlowReader limits how fast each client reads from the broker. Further data is queued in the broker.
 // If too much is queued, the broker closes the connection of this slow consumer. Heal ends the limit,
 // and so does SlowReader with 0.
+//
+// The broker answers a new subscription after the queued data. If AwaitSubscribers or AwaitReconnect needs that
+// answer, the kit takes the data from the broker and queues it itself. The client gets it no sooner, but it no
+// longer counts for the broker's limit.
 func (s *faults) SlowReader(t testing.TB, bytesPerSecond int) {
 	t.Helper()
 	check(t, s.proxy.SlowReader(s.scope, bytesPerSecond))

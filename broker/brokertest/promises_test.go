@@ -188,6 +188,25 @@ func TestOnlyItsOwnClientReplacesAConnection(t *testing.T) {
 	}
 }
 
+func TestSubscriptionOfASlowReader(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		nc := connectInMemory(t, b)
+		backlog, err := nc.SubscribeSync("a")
+		testenv.Must(t, err)
+		b.AwaitSubscribers(t, "a", 1)
+		b.SlowReader(t, 1000)
+		for range 20 {
+			b.Publish(t, "a", make([]byte, 20_000))
+		}
+		_, err = nc.SubscribeSync("b")
+		testenv.Must(t, err)
+		b.AwaitSubscribers(t, "b", 1, brokertest.Within(time.Second))
+		if n, _, _ := backlog.Pending(); n > 0 {
+			t.Errorf("the slow reader already has %d messages", n)
+		}
+	})
+}
+
 func TestInboxesWithAnotherPrefix(t *testing.T) {
 	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
 		fetch := func() *nats.Conn {

@@ -35,6 +35,25 @@ func (p *Proxy) await(ctx context.Context, event string, isDone func() bool, des
 	}
 }
 
+// awaitSubs is like await, for a condition that depends on accepted subscriptions. While it waits, connections
+// read beyond the limit of their queues, up to the answer to their last SUB. They do not at other times, because
+// that takes a slow reader's backlog out of the broker.
+func (p *Proxy) awaitSubs(ctx context.Context, event string, isDone func() bool, describe func() (state string, conns []*record)) error {
+	p.addSubWaits(1)
+	defer p.addSubWaits(-1)
+	return p.await(ctx, event, isDone, describe)
+}
+
+// addSubWaits changes subWaits, and wakes the connections that wait for space.
+func (p *Proxy) addSubWaits(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.subWaits += n
+	for c := range p.conns {
+		c.cond.Broadcast()
+	}
+}
+
 // timeoutError returns the error of a wait that began at start and took too long. event and describe
 // are the arguments of await.
 func (p *Proxy) timeoutError(ctx context.Context, event string, start time.Time, describe func() (state string, conns []*record)) error {
@@ -97,7 +116,7 @@ func (p *Proxy) AwaitSubscribers(ctx context.Context, pattern string, n int, nam
 	what := fmt.Sprintf("%s to %q%s", units.Count(n, "subscription"), pattern, ofClient(name))
 	named := func() []*record { return recordsOfConns(p.availableLocked(name)) }
 	have := 0
-	err := p.await(ctx, what, func() bool {
+	err := p.awaitSubs(ctx, what, func() bool {
 		have = 0
 		for _, r := range named() {
 			have += r.countCovering(pattern)

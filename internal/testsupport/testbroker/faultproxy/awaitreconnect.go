@@ -75,7 +75,7 @@ func (p *Proxy) awaitReconnectAfter(ctx context.Context, a *affectedConns, name 
 	lost := withFault(a.expected, name)
 	var m matching
 	checks := 0
-	err := p.await(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {
+	err := p.awaitSubs(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {
 		checks++
 		m = p.matchLocked(a, name)
 		return len(m.missing) == 0

@@ -28,6 +28,7 @@ type Cluster struct {
 	messages     messages         // sent with Publish
 	lastFault    *affectedConns   // the last fault that affected a client, or nil
 	serverFaults []*affectedConns // the ownFault of each server that has one, the oldest first
+	subWaits     int              // number of running waits that need the answers to SUBs
 	reported     bool             // a method has returned the timeline for a failed test
 }
 

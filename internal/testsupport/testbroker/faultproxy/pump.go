@@ -91,6 +91,9 @@ func (c *conn) awaitSpace(d Direction) int {
 		if space := c.queue(d).space(c.flow(d)); space > 0 {
 			return space
 		}
+		if d == FromBroker && c.proxy.subWaits > 0 && c.rec.pings.checksSub() {
+			return maxRead // the answer comes after all data that the broker has queued
+		}
 		c.cond.Wait()
 	}
 }
@@ -237,6 +240,9 @@ func (c *conn) recordSending(d Direction, ops []operation) (delivered []int) {
 	now := time.Now()
 	for i := range ops {
 		c.rec.beforeSend(now, d, &ops[i])
+		if ops[i].isChecked {
+			c.cond.Broadcast() // awaitSpace may read ahead now
+		}
 		if ops[i].kind == wire.Pong && d == FromBroker && c.rec.handshakeNumber == 0 {
 			c.proxy.handshakes++
 			c.rec.handshakeNumber = c.proxy.handshakes

@@ -38,6 +38,11 @@ func addPings(data []byte, ops []operation) []byte {
 // element is the subscription that the PING checks, or nil for a PING of the client.
 type pingQueue []*subscription
 
+// checksSub reports whether the answer to a SUB is outstanding.
+func (q *pingQueue) checksSub() bool {
+	return slices.ContainsFunc(*q, func(checked *subscription) bool { return checked != nil })
+}
+
 // answer handles an operation of the broker. It reports whether op is the PONG for an added PING.
 func (q *pingQueue) answer(now time.Time, op *operation) (isAdded bool) {
 	if len(*q) == 0 {
