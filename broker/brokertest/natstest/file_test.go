@@ -252,3 +252,23 @@ func TestWrongFile(t *testing.T) {
 		}
 	}
 }
+
+// The kit ignores TLS, so the name of a certificate's user is its whole login, as the manual says.
+func TestCertificateUserLogsInByName(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "nats.conf")
+	write(t, file, `
+tls { cert_file: "/nonexistent/cert", key_file: "/nonexistent/key", verify_and_map: true }
+authorization { users: [{ user: "CN=admin" }] }
+`)
+	b := natstest.Start(t, natstest.Config{File: file})
+	for user, want := range map[string]error{"CN=admin": nil, "CN=other": nats.ErrAuthorization, "": nats.ErrAuthorization} {
+		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user, ""))
+		if err == nil {
+			nc.Close()
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("user %q: got %v, want %v", user, err, want)
+		}
+	}
+}

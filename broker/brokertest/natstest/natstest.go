@@ -38,6 +38,9 @@ type Config struct {
 	// environment variables need not exist. So client certificates are no login here. A resolver knows the
 	// accounts of resolver_preload, and copies of those in its directory; its URL is not used.
 	//
+	// With verify_and_map, a user without a password, such as "CN=admin", logs in with only its name. So a test
+	// can check that user's permissions, but not that a program has its certificate.
+	//
 	// If the file has a login, clients must use it. User and Password, or Token, are then only for Publish:
 	// set them to a login of the file. Publish cannot log in with an NKey or a JWT.
 	File string
@@ -103,8 +106,10 @@ func runningBackend(t testing.TB, b *brokertest.Broker) backend {
 
 // Reload changes the configuration of a running nats-server, as "nats-server --signal reload" does. It
 // reads Config.File again. If change is not nil, it is called with the options, now and before each
-// later start. Clients stay connected if the new configuration allows them. If nats-server cannot
-// change an option while it runs, Reload fails the test.
+// later start. If nats-server cannot change an option while it runs, Reload fails the test.
+//
+// Clients stay connected if the new configuration allows them, with one exception: nats-server closes the
+// connections of a single user, as in authorization { user, password }. Use a list of users to avoid that.
 func Reload(t testing.TB, b *brokertest.Broker, change func(*server.Options)) {
 	t.Helper()
 	n := runningBackend(t, b)
