@@ -109,7 +109,8 @@ func runningBackend(t testing.TB, b *brokertest.Broker) backend {
 // later start. If nats-server cannot change an option while it runs, Reload fails the test.
 //
 // Clients stay connected if the new configuration allows them, with one exception: nats-server closes the
-// connections of a single user, as in authorization { user, password }. Use a list of users to avoid that.
+// connections of a single user. That is authorization { user, password } in a file, or Config.User if no file
+// has a login. Use a file with a list of users to avoid that.
 func Reload(t testing.TB, b *brokertest.Broker, change func(*server.Options)) {
 	t.Helper()
 	n := runningBackend(t, b)
