@@ -40,9 +40,9 @@ func newWait(bounds []Bound) (w wait) {
 // -timeout), or 30 s if there is no deadline. In a testing/synctest bubble the default is 1 h of
 // virtual time.
 //
-// For AwaitStale, d also counts from the last fault: the wait fails if a client has needed longer, even if
-// the test calls it later. The same holds for AwaitReconnect of a server that is still down, whose clients
-// move to other servers of a cluster.
+// For AwaitStale, d also counts from the fault that affected a client: the wait fails if the client has needed
+// longer, even if the test calls it later. The same holds for AwaitReconnect of a server that is still down,
+// whose clients move to other servers of a cluster.
 func Within(d time.Duration) Bound { return func(w *wait) { w.within = d } }
 
 // By makes a wait consider only the clients with this connection name.
@@ -102,8 +102,9 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 // Each one must use the same name, and have the same subscriptions and queue groups as before. In a
 // cluster, it may use any server. AwaitReconnect returns the times of the slowest client.
 //
-// Inboxes for replies are ignored. These are subjects that begin with _INBOX, and subjects with a random token
-// after a prefix that a client has used for the reply to a request.
+// Inboxes for replies are ignored. These are subjects that begin with _INBOX. If a client has sent a request with
+// the reply subject PREFIX.RANDOM or PREFIX.RANDOM.TOKEN, they are also that subject, and PREFIX.RANDOM and
+// PREFIX.RANDOM.* with any random token.
 //
 // It also waits for clients that have not reconnected after an earlier fault. If your test has stopped
 // such a client, wait for the others by their names: see [By].
@@ -135,9 +136,11 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 // again and keeps the old connection open. It is also enough if the broker has closed the old
 // connection with 'Stale Connection'.
 //
-// A silent broker cannot see which client dials it. A dial counts for a client whose PING has got no PONG,
-// so start no other client between the fault and AwaitStale. After the first client has detected the fault,
-// dials count only for Vigil's own clients: the others must close their old connections.
+// A silent broker cannot see which client dials it, so start no other client between the fault and AwaitStale.
+// A dial counts only for a client whose PING has got no PONG. If several clients have lost their connections,
+// dials count only for Vigil's subscribers and publishers, and by their number: use one client to test a
+// detection time. Other clients must then close their old connections, or move to another server. nats.go with
+// the guard closes its connection about 10 s after the fault.
 //
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.

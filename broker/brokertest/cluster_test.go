@@ -112,3 +112,39 @@ func TestSecondConnectionTakesOver(t *testing.T) {
 	join(t, servers[2], "app")
 	servers[0].AwaitReconnect(t)
 }
+
+// A replica at a healthy server reconnects. That is not the move of the replica at the crashed server.
+func TestReconnectOfAReplicaIsNoMove(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2)
+	join(t, servers[0], "app")
+	healthy := join(t, servers[1], "app")
+	servers[0].AwaitSubscribers(t, "orders.>", 2)
+	servers[0].Crash(t)
+	healthy.Conn.Close()
+	again := join(t, servers[1], "app")
+	again.say("PING\r\n") // its PONG shows that the SUB was accepted
+	again.want("PONG\r\n")
+	wantFailure(t, "1 did not", func(t testing.TB) { servers[0].AwaitStale(t, briefly) })
+	join(t, servers[1], "app")
+	servers[0].AwaitStale(t)
+}
+
+func TestEachServerKeepsItsFault(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2)
+	join(t, servers[0], "a")
+	join(t, servers[1], "b")
+	servers[0].Kill(t)
+	join(t, servers[1], "a")
+	servers[1].Client("b").Reset(t)
+	for _, b := range servers {
+		b.AwaitReconnect(t, brokertest.By("a"))
+		wantFailure(t, `1 is not: "b"`, func(t testing.TB) { b.AwaitReconnect(t, briefly) })
+	}
+	join(t, servers[1], "b")
+	if r := servers[0].AwaitReconnect(t); !strings.HasPrefix(r.Fault, "Kill") {
+		t.Errorf("the times are those of %q", r.Fault)
+	}
+	wantFailure(t, "and the limit is 1µs", func(t testing.TB) { servers[0].AwaitReconnect(t, brokertest.Within(time.Microsecond)) })
+}

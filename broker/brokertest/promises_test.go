@@ -55,6 +55,20 @@ func TestLimitCountsFromTheFault(t *testing.T) {
 	})
 }
 
+func TestLaterFaultDoesNotExtendTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		slow := scripted(t, b, "slow")
+		b.Client("slow").Crash(t)
+		time.Sleep(3 * time.Second)
+		scripted(t, b, "other")
+		b.Client("other").Reset(t)
+		slow.Conn.Close()
+		wantFailure(t, "did not notice Crash", func(t testing.TB) { b.AwaitStale(t, brokertest.Within(2*time.Second), brokertest.By("slow")) })
+		b.AwaitStale(t, brokertest.Within(3*time.Second), brokertest.By("slow"))
+	})
+}
+
 func TestBackDoesNotDependOnTheCall(t *testing.T) {
 	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
 		old := connectInMemory(t, b, nats.NoReconnect())
@@ -119,6 +133,28 @@ func TestDialsOfOthersAreNoDetection(t *testing.T) {
 	})
 }
 
+// The guard dials while its old connection is open. A client that only sends PINGs must not get the credit.
+func TestDialCountsForNoneOfTwoClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		deaf, good := scripted(t, b, "a"), scripted(t, b, "b")
+		b.Crash(t)
+		deaf.say("PING\r\n")
+		good.say("PING\r\n")
+		for range 2 {
+			synctest.Wait()
+			conn, err := b.InProcessConn()
+			testenv.Must(t, err)
+			defer conn.Close()
+		}
+		wantNamed(t, "a b", b.AwaitStale)
+		good.Conn.Close()
+		wantNamed(t, "a", b.AwaitStale)
+		deaf.Conn.Close()
+		b.AwaitStale(t)
+	})
+}
+
 // Vigil's clients keep their silent connections, so only their dials show that they have noticed.
 func TestSeveralOfVigilsClientsNotice(t *testing.T) {
 	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
@@ -150,6 +186,25 @@ func TestOnlyItsOwnClientReplacesAConnection(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSubscriptionOfASlowReader(t *testing.T) {
+	eachInBubble(t, func(t *testing.T, b *brokertest.Broker) {
+		nc := connectInMemory(t, b)
+		backlog, err := nc.SubscribeSync("a")
+		testenv.Must(t, err)
+		b.AwaitSubscribers(t, "a", 1)
+		b.SlowReader(t, 1000)
+		for range 20 {
+			b.Publish(t, "a", make([]byte, 20_000))
+		}
+		_, err = nc.SubscribeSync("b")
+		testenv.Must(t, err)
+		b.AwaitSubscribers(t, "b", 1, brokertest.Within(time.Second))
+		if n, _, _ := backlog.Pending(); n > 0 {
+			t.Errorf("the slow reader already has %d messages", n)
+		}
+	})
 }
 
 func TestInboxesWithAnotherPrefix(t *testing.T) {

@@ -86,7 +86,7 @@ func FuzzTap(f *testing.F) {
 			if !slices.Equal(got, want) {
 				t.Errorf("byte by byte: got %+v, want %+v", got, want)
 			}
-			r := &record{subs: map[string]*subscription{}, inboxes: inboxPrefixes{}}
+			r := &record{subs: map[string]*subscription{}, inboxes: newInboxes()}
 			for _, e := range whole.feed(nil) {
 				r.beforeSend(time.Time{}, ToBroker, &e)
 				r.afterDelivery(ToBroker, &e)
@@ -240,6 +240,18 @@ func TestMappedMessagesAreMatched(t *testing.T) {
 		if got := m.missed(">"); !slices.Equal(got, c.missed) {
 			t.Errorf("%s: missed are %v, want %v", name, got, c.missed)
 		}
+	}
+}
+
+// A stream delivers a client's older message. That is not the mapped form of a lost one with the same payload.
+func TestReplayHidesNoLostMessage(t *testing.T) {
+	var m messages
+	toTap, fromTap := newTap(wire.FromClient), newTap(wire.FromBroker)
+	m.markDelivered(ToBroker, &toTap.feed([]byte("PUB stored 1\r\nx\r\n"))[0])
+	m.add("lost", []byte("x"))
+	m.markDelivered(FromBroker, &fromTap.feed([]byte("MSG stored 1 1\r\nx\r\n"))[0])
+	if got := m.missed("lost"); !slices.Equal(got, []int{1}) {
+		t.Errorf("missed are %v", got)
 	}
 }
 
