@@ -145,7 +145,7 @@ func TestClientsThatHaveJustGoneAreNotAwaited(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux reports a FIN that was not read")
 	}
-	t.Parallel()
+	// Not parallel: another test starts a process, which has copies of all sockets for a moment. Close sends no FIN then.
 	for name, fault := range map[string]func(b *brokertest.Broker){
 		"crash":   func(b *brokertest.Broker) { b.Crash(t); b.Restart(t) },
 		"restart": func(b *brokertest.Broker) { b.Restart(t) },
