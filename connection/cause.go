@@ -161,6 +161,9 @@ func CauseOfSilence(silence heartbeat.Evidence, tcp TCPEvidence) Cause {
 		return CauseFrozen
 	case tcp.Unacked > 0 || windowClosed:
 		return CauseHostGone
+	// Our own machine cannot send, for example because it has no route.
+	case tcp.Unsent > 0 && tcp.Backoff > 0:
+		return CauseHostGone
 	}
 	return CauseStale
 }

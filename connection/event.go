@@ -34,9 +34,9 @@ const (
 	// previous attempt failed. Before the first attempt, Err is nil.
 	EventRetrying
 	// EventResumed: there is a connection again, and the broker has confirmed all subscriptions, except those that it
-	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, TakenBack, Attempt, PublishersAtRisk,
-	// QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which wraps a
-	// *PermissionError for each of them.
+	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, TakenBack, TakeBackErr, Attempt,
+	// PublishersAtRisk, QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err,
+	// which wraps a *PermissionError for each of them.
 	EventResumed
 	// EventLameDuck: the broker entered lame duck mode: it will stop soon. If the client knows another broker, it moves
 	// there. Sets Server.
@@ -178,13 +178,16 @@ type Event struct {
 	PeerHeard time.Time
 
 	// Unconfirmed counts the messages that were sent on the lost connection and never confirmed: the broker may have
-	// received them, or not. Set for Lost and Resumed. If the connection was stale, the number in Resumed is exact, and
-	// that in Lost may be higher. For Closed it also counts messages that were not sent at all. For NoReceiver it
+	// received them, or not. Set for Lost and Resumed. If the connection was stale, the number in Resumed is final: that
+	// in Lost may be higher, and for the guard with TLS it has only bytes. For Closed it also counts messages that were not sent at all. For NoReceiver it
 	// counts the messages without a subscriber.
 	Unconfirmed Tally
 	// TakenBack counts the messages that had never left this machine, and are queued for the new connection. They are not in
 	// Unconfirmed. With the guard's ResendUnacknowledged, it includes messages that may arrive twice. Set for Resumed.
 	TakenBack Tally
+	// TakeBackErr is the reason why no message could be taken back from a stale connection. Set for Resumed, if there are
+	// unconfirmed messages that are not sent again.
+	TakeBackErr error
 	// AtRisk has the unconfirmed messages themselves, in order. Set for Lost and NoReceiver, by publishers with
 	// Config.KeepUnconfirmed and without Config.Confirmed.
 	//
@@ -333,5 +336,8 @@ func (e Event) writeUnconfirmed(b *strings.Builder) {
 	}
 	if e.TakenBack != (Tally{}) {
 		fmt.Fprintf(b, "; %v taken back and queued again", e.TakenBack)
+	}
+	if e.TakeBackErr != nil {
+		fmt.Fprintf(b, "; none taken back: %v", e.TakeBackErr)
 	}
 }

@@ -52,6 +52,39 @@ func (g *guard) awaitInfo(ctx context.Context, t search.Attempt) (*candidate, er
 	return &candidate{Target: t.Target, id: liveness.ServerID{Address: addressOf(nc), ID: info.ID}, answered: time.Now(), conn: nc, info: data}, nil
 }
 
+// recheckWait returns lines.Facts.RecheckWait. A dial of the program's own dialer cannot be cancelled, and nats.go's next
+// dial would have to wait for it.
+func (g *guard) recheckWait(c *conn) time.Duration {
+	if g.hooks.dialer != nil || c.address == inProcess {
+		return 0
+	}
+	return lines.RecheckWait(c.idleRTT())
+}
+
+// recheck carries out lines.Recheck for c, whose server has this URL.
+func (g *guard) recheck(c *conn, serverURL string, a lines.Action) {
+	u, err := url.Parse(serverURL)
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithDeadline(context.Background(), a.At)
+	defer cancel()
+	attempt := search.Attempt{Target: search.Target{URL: u, Address: addressOf(c.Conn)}, Connected: func() {}}
+	var again *candidate
+	if g.clientSpeaksFirst(u) {
+		again, err = (&trialLogin{guard: g, target: attempt, onAnswer: func() {}}).run(ctx)
+	} else {
+		again, err = g.awaitInfo(ctx, attempt)
+	}
+	if err != nil {
+		return
+	}
+	again.close()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.driver.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: lines.Server{ServerID: again.id}})
+}
+
 // searchDialTimeout keeps the program's timeout for a TCP connect. In a search, a silent address does not delay the others.
 func searchDialTimeout(_ string, timeout time.Duration) time.Duration { return timeout }
 

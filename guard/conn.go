@@ -90,6 +90,7 @@ type ping struct {
 	requested time.Time // before the PING was written
 	sent      time.Time
 	before    connection.Tally // the messages that its PONG confirms; guarded by published.mu
+	published outCount         // before the PING; set before it is written
 	end       int64            // writtenBytes up to the end of the PING; 0 until it is written
 }
 
@@ -137,7 +138,7 @@ func (c *conn) read(b []byte) (int, error) {
 		return n, nil
 	}
 	c.reading.Store(true)
-	n, err := c.readSocket(b)
+	n, err := c.Socket.Read(b)
 	c.reading.Store(false)
 	if n == 0 {
 		// If the program has called Drain, letDrain delays the report of the loss.
@@ -147,18 +148,6 @@ func (c *conn) read(b []byte) (int, error) {
 		return 0, err
 	}
 	return n, nil
-}
-
-// maxOldData is the time after a loss in which nats.go may still read data that arrived before it.
-const maxOldData = time.Second
-
-// readSocket reads from the socket. nats.go's reader may have waited for a blocked write until the connection became
-// stale. Without TCP_INFO, only a read that waits shows that its data has arrived after the loss.
-func (c *conn) readSocket(b []byte) (int, error) {
-	if s := c.stale.Load(); s != nil && !s.loss.TCP.Known && time.Since(s.loss.At) < maxOldData {
-		return c.Socket.ReadOld(b)
-	}
-	return c.Socket.Read(b)
 }
 
 // Write is called by nats.go, TLS or the WebSocket.
@@ -232,16 +221,16 @@ func (c *conn) writeChunks(b []byte) (written int, err error) {
 
 // writeResult returns the result of Write, and closes the connection if err is an error of the socket.
 //
-// On a lost connection, Write still reports success in two cases: if the rest of the data is held for the next
-// connection, and while nats.go drains. A socket, too, accepts writes for a while after its server has disappeared.
+// On a lost connection, Write still reports success, as a socket does for a while after its server has disappeared. The rest
+// of the data is then held for the next connection, or counts as unconfirmed.
 func (c *conn) writeResult(b []byte, written int, err error) (int, error) {
 	if err = c.closeOnError(err); err != nil && c.hasEnded() {
-		canResend := c.loginTried.Load() && c.plain.Load() && c.guard.willReconnect()
-		if canResend && !c.isHeldFull() {
+		reconnects := c.loginTried.Load() && c.guard.willReconnect()
+		if reconnects && c.plain.Load() && !c.isHeldFull() {
 			c.held.add(b, written)
 			return len(b), nil
 		}
-		if c.draining {
+		if reconnects && !c.plain.Load() || c.draining {
 			return len(b), nil
 		}
 	}
@@ -281,6 +270,7 @@ func (c *conn) Close() error {
 	}
 	c.closeWith(&connection.Loss{Cause: connection.CauseUnknown, Err: errByNATS})
 	c.keepUnflushed() // after closeWith, which ends a write of release
+	c.guard.addLastWritesToOutage(c)
 	c.allowReport()
 	return nil
 }
@@ -312,7 +302,8 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		stale := c.stale.Load()
 		if stale != nil {
 			loss = stale.loss
-			c.guard.addStaleWritesToOutage(c, c.takeBack(loss.Cause))
+			takenBack, err := c.takeBack(loss.Cause)
+			c.guard.addStaleWritesToOutage(c, takenBack, err)
 		} else {
 			c.fillMissing(loss)
 		}

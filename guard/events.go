@@ -165,7 +165,7 @@ func (g *guard) reportLost(c *conn, loss *connection.Loss, o liveness.Outage) {
 	}
 	g.current.State, g.current.Since = connection.StateReconnecting, loss.At
 	unconfirmed := c.unconfirmed()
-	g.outage = outage{Outage: o, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed}
+	g.outage = outage{Outage: o, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed, canResend: c.plain.Load() && g.hooks.options.ReconnectBufSize >= 0}
 	g.order.lost, g.order.plan = c, nil
 	lost := connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: unconfirmed}
 	if g.ncClosed == nil && errors.Is(loss, errByNATS) { // see emitDeferredLoss

@@ -134,6 +134,8 @@ type guard struct {
 	resolver search.Resolver
 	repeater repeat.Repeater
 
+	confirmed atomic.Pointer[outCount] // before the last PING that was answered
+
 	merger atomic.Pointer[merger] // nil without a Subscription; changed with mu held
 	parent *guard                 // for an extra connection, the guard of the program's connection; else nil
 
@@ -174,6 +176,7 @@ func newGuard(cfg Config) (*guard, error) {
 		cfg.PausedWait = lines.DefaultPausedWait
 	}
 	g := &guard{cfg: cfg, closed: make(chan struct{}), followed: make(chan struct{}), dialing: make(chan struct{}, 1), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
+	g.confirmed.Store(new(outCount))
 	g.queue, g.driver = g.hub.Add(), newDriver(g)
 	return g, nil
 }

@@ -195,7 +195,11 @@ func (c *conn) sendUnsent(next []byte) error {
 	}
 	data := c.previous.unsent()
 	c.previous = nil
-	if !c.plain.Load() || len(data) == 0 {
+	if !c.plain.Load() {
+		return nil
+	}
+	data = c.dropUnsupported(data)
+	if len(data) == 0 {
 		return nil
 	}
 	c.writtenBytes.Add(int64(len(data)))

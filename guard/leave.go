@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/takeback"
 )
 
 // closeSocket closes the transport. A server that may be paused gets a half-close, so that it still reads the published
-// messages when it continues.
+// messages when it continues. One that is cut off gets a reset, so that they do not arrive after newer ones.
 func (c *conn) closeSocket(cause connection.Cause) {
 	switch g := c.guard.root(); {
 	case g.isClosedForGood():
@@ -19,11 +21,20 @@ func (c *conn) closeSocket(cause connection.Cause) {
 		}
 	case liveness.MayBePaused(cause):
 		g.goUntilClosed(liveness.HalfClose(c.Conn))
+	case c.mustReset(cause):
+		g.goUntilClosed(liveness.Reset(c.Conn))
 	}
 	// Close the socket first. If the program's dialer has returned a TLS connection, its Close sends an alert, and
 	// could block because the socket is full.
 	liveness.Below(c.Conn).Close()
 	c.Conn.Close()
+}
+
+// mustReset reports whether the end of c must discard the data in its socket. Without a next connection, no newer message
+// can overtake it.
+func (c *conn) mustReset(cause connection.Cause) bool {
+	g := c.guard.root()
+	return liveness.IsCutOff(cause) && g.hooks.options.AllowReconnect && !g.isDraining() && !g.isClosedForGood()
 }
 
 // goUntilClosed calls f in a goroutine. Its context ends with the program's connection.
@@ -42,29 +53,43 @@ func (g *guard) goUntilClosed(f func(context.Context)) {
 	}()
 }
 
-// mayBeReadLater reports whether the server is late with a PONG, and may still have published messages to read.
+// mayBeReadLater reports whether the server looks paused, and may still have published messages to read.
 func (c *conn) mayBeReadLater() bool {
 	_, asked := c.pingState()
 	isLate := !asked.IsZero() && time.Since(asked) > c.idleRTT()+slowWrite
+	tcp := liveness.TCPInfo(c.Conn, c.Activity)
+	isUnanswered := tcp.Unacked > 0 && tcp.Backoff > 0 && !tcp.ZeroWindow
+	looksPaused := isLate && tcp.Known && !isUnanswered
 	if s := c.stale.Load(); s != nil {
-		isLate = liveness.MayBePaused(s.loss.Cause)
+		looksPaused = liveness.MayBePaused(s.loss.Cause)
 	}
-	return isLate && c.unconfirmed().Bytes > 0
+	return looksPaused && c.unconfirmed().Bytes > 0
 }
 
-// linger half-closes the socket. On a closed one, the PONG for the guard's PING would cause a reset, which discards the
-// messages after that PING.
+// maxLinger is how long Close waits for a paused server.
+const maxLinger = lines.DefaultPausedWait
+
+// linger half-closes the socket, and waits until the server has read it. On a closed socket, the PONG for the guard's PING
+// would cause a reset, which discards the messages after that PING. The end of the process closes the socket, too.
 func (c *conn) linger() {
 	drain := liveness.HalfClose(c.Conn)
-	// Outlives the program's Close. Ends when the server closes the socket, or after 2 minutes.
-	go drain(context.Background())
+	drained := make(chan struct{})
+	// May outlive the program's Close. Ends when the server closes the socket, or after 2 minutes.
+	go func() {
+		defer close(drained)
+		drain(context.Background())
+	}()
+	select {
+	case <-drained:
+	case <-time.After(maxLinger):
+	}
 }
 
 // sendHeldBeforeClose writes the held data to the socket, because there is no next connection. If the socket is full, it
 // waits as long as a write of nats.go would, but only for maxHold if the server's machine seems to be gone.
 func (c *conn) sendHeldBeforeClose() {
 	timeout := cmp.Or(c.guard.hooks.options.FlusherTimeout, time.Minute)
-	if s := c.stale.Load(); s != nil && !kernelAcknowledges(s.loss.Cause) {
+	if s := c.stale.Load(); s != nil && !liveness.MayBePaused(s.loss.Cause) {
 		timeout = min(timeout, maxHold)
 	}
 	deadline := time.Now().Add(timeout)
@@ -75,16 +100,20 @@ func (c *conn) sendHeldBeforeClose() {
 }
 
 // takeBack is called when a stale connection ends. It does nothing unless another connection can send the messages. A
-// paused server keeps its half-close: after a reset, it would discard the messages that it has not read.
-func (c *conn) takeBack(cause connection.Cause) connection.Tally {
-	if liveness.MayBePaused(cause) || !c.canResend() || c.guard.isClosedForGood() {
-		return connection.Tally{}
+// paused server keeps its half-close: after a reset, it would discard the messages that it has not read. err is for
+// Event.TakeBackErr.
+func (c *conn) takeBack(cause connection.Cause) (count connection.Tally, err error) {
+	switch {
+	case liveness.MayBePaused(cause):
+		return count, takeback.ErrAcknowledged
+	case !c.mustReset(cause):
+		return count, nil
+	case !c.plain.Load():
+		return count, errHidden
+	case !c.canResend():
+		return count, takeback.ErrNoBuffer
 	}
-	count := c.published.takeBack()
-	if count.Messages > 0 {
-		c.guard.goUntilClosed(c.published.log.RepeatReset)
-	}
-	return count
+	return c.published.takeBack(c.Conn)
 }
 
 // canResend reports whether the messages of c can be sent on the next connection.

@@ -1,8 +1,6 @@
 package guard
 
 import (
-	"cmp"
-
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 )
@@ -35,7 +33,11 @@ type outage struct {
 	address     string         // its conn.address
 	unconfirmed connection.Tally
 	takenBack   connection.Tally
-	withHeld    connection.Tally // unconfirmed with the writes of the stale time; zero if the connection was not stale
+	takeBackErr error
+	// all has the messages that nats.go has accepted since the last PONG, until it knew of the loss. They are unconfirmed,
+	// unless the guard could see them and send them again.
+	all       connection.Tally
+	canResend bool
 }
 
 // describe sets the deaf window and the risks of e. c is the connection in use now.
@@ -46,10 +48,13 @@ func (o outage) describe(e *connection.Event, c *conn) {
 	o.HasMoved = !o.IsRevived && (server.id == "" || server.id != o.server.id)
 	switch {
 	case o.IsRevived:
-	case c.plain.Load():
+	case o.canResend && c.plain.Load():
 		e.Unconfirmed, e.TakenBack = o.unconfirmed, o.takenBack
-	default: // c cannot send held messages
-		e.Unconfirmed = cmp.Or(o.withHeld, o.unconfirmed)
+	case o.all.Messages > 0:
+		e.Unconfirmed = connection.Tally{Messages: o.all.Messages, Bytes: max(o.all.Bytes, o.unconfirmed.Bytes)}
+	}
+	if e.Unconfirmed.Messages > 0 {
+		e.TakeBackErr = o.takeBackErr
 	}
 	o.Describe(e)
 }
@@ -65,8 +70,20 @@ func (g *guard) addSubscriptionsToOutage() {
 }
 
 // addStaleWritesToOutage is called when the stale connection c is closed. Writes that were not held are unconfirmed, too.
-func (g *guard) addStaleWritesToOutage(c *conn, takenBack connection.Tally) {
+func (g *guard) addStaleWritesToOutage(c *conn, takenBack connection.Tally, takeBackErr error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.outage.unconfirmed, g.outage.withHeld, g.outage.takenBack = c.unconfirmed(), c.unconfirmedBytes(), takenBack
+	g.outage.unconfirmed = c.unconfirmed()
+	g.outage.takenBack = takenBack
+	g.outage.takeBackErr = takeBackErr
+}
+
+// addLastWritesToOutage is called when nats.go closes c. Unless that is for good, nats.go holds its lock, and puts all later
+// messages into its reconnect buffer.
+func (g *guard) addLastWritesToOutage(c *conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if c.loginTried.Load() && c == g.conn && g.nc != nil && !g.isClosed() {
+		g.outage.all = outCountLocked(g.nc).since(*g.confirmed.Load())
+	}
 }

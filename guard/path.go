@@ -10,9 +10,10 @@ import (
 
 // handshake has what the guard observes while nats.go logs in. Only the goroutine that logs in changes it.
 type handshake struct {
-	firstLine []byte    // the server's first line, as far as it has arrived
-	hasLine   bool      // the first line is complete, or is no INFO
-	lastWrite time.Time // the last write of a login ends with a PING
+	firstLine []byte      // the server's first line, as far as it has arrived
+	hasLine   bool        // the first line is complete, or is no INFO
+	info      search.Info // from that line
+	lastWrite time.Time   // the last write of a login ends with a PING
 }
 
 // observeInfo is called with the data that nats.go reads, until the first line is complete. With TLSHandshakeFirst or
@@ -26,6 +27,7 @@ func (c *conn) observeInfo(data []byte) {
 	}
 	info, _ := search.ParseInfo(h.firstLine) // nats.go reports an INFO that is not valid
 	h.firstLine, h.hasLine = nil, true
+	h.info = info
 	c.addInfo(info)
 	c.identify(info.ID, info.Cluster)
 }

@@ -25,6 +25,7 @@ func (c *conn) sendPing() {
 	// Owned by the connection. Ends when the PONG arrives, or when the connection has ended and no write holds
 	// nats.go's lock.
 	go func() {
+		c.pingCounted(p, outCountOf(c.guard.nc))
 		err := c.guard.nc.FlushWithContext(&pingContext{c, p})
 		answered := err == nil && !c.hasEnded()
 		c.pingAnswered(p, answered)
@@ -102,6 +103,12 @@ func (ctx *pingContext) Err() error {
 // Value returns nil: a pingContext has no values.
 func (ctx *pingContext) Value(any) any { return nil }
 
+func (c *conn) pingCounted(p *ping, published outCount) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.published = published
+}
+
 // pingWritten records when the PING was written, and how many bytes nats.go has written up to its end.
 func (c *conn) pingWritten(p *ping) {
 	c.mu.Lock()
@@ -134,6 +141,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 			}
 			c.confirmed = p.end
 			c.published.confirm(&p.before)
+			c.guard.confirmed.Store(&p.published)
 			c.answered.Add(p.requested, now)
 			c.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: c.Activity.Received.Load()}
 			c.path.AddPong(p.sent, now)
@@ -160,11 +168,13 @@ func (c *conn) unconfirmed() connection.Tally {
 }
 
 // unconfirmedBytes returns the number of bytes that the server may not have received, also held ones. It returns zero if
-// they are so few that they may all belong to PINGs.
+// they are so few that they may all belong to PINGs, and nats.go had no new message at the last of these.
 func (c *conn) unconfirmedBytes() connection.Tally {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n := c.writtenBytes.Load() - c.confirmed; n > int64(len(c.pings)+1)*maxPingSize {
+	confirmed := c.guard.confirmed.Load()
+	hasMessages := slices.ContainsFunc(c.pings, func(p *ping) bool { return p.published.Messages > confirmed.Messages })
+	if n := c.writtenBytes.Load() - c.confirmed; hasMessages || n > int64(len(c.pings)+1)*maxPingSize {
 		return connection.Tally{Bytes: n}
 	}
 	return connection.Tally{}

@@ -1,7 +1,9 @@
 package guard
 
 import (
+	"net"
 	"sync"
+	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/takeback"
@@ -85,20 +87,20 @@ func (p *published) unconfirmed() connection.Tally {
 	return p.sent.Minus(p.confirmed)
 }
 
-// takeBack closes the socket if its server's machine does not acknowledge, and keeps the unsent messages for the next
-// connection.
-func (p *published) takeBack() (count connection.Tally) {
-	isStopped := p.log.Stop()
-	if !isStopped {
-		return count
+// takeBack resets the socket, and keeps the unsent messages for the next connection.
+func (p *published) takeBack(socket net.Conn) (count connection.Tally, err error) {
+	if p.log == nil {
+		return count, takeback.ErrUnsupported
 	}
+	p.log.Stop()
+	_ = socket.SetWriteDeadline(time.Unix(1, 0)) // ends a blocked write, even if Stop has failed
 	p.writing.Lock()
 	defer p.writing.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.takenBack, count = p.log.Take()
+	p.takenBack, count, err = p.log.Take()
 	p.sent = p.sent.Minus(count)
-	return count
+	return count, err
 }
 
 func (p *published) takenBackMessages() []byte {

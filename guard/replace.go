@@ -5,6 +5,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
 )
 
 // awaitRecovery is called when the connection in use is stale. It returns true when data arrives again, and false when the
@@ -52,7 +53,7 @@ func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	c.fillMissing(loss)
 	reconnects := o.AllowReconnect && !g.isDraining()
 	holds = c.canResend()
-	c.stale.Store(&staleness{loss: loss, aliveAgain: make(chan struct{}), delaysWrites: reconnects && !holds && !kernelAcknowledges(loss.Cause)})
+	c.stale.Store(&staleness{loss: loss, aliveAgain: make(chan struct{}), delaysWrites: reconnects && !holds && !liveness.MayBePaused(loss.Cause)})
 	if holds {
 		c.startHolding()
 	}
@@ -62,11 +63,6 @@ func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	g.onLoss(c, lines.Stale, loss)
 	g.addSubscriptionsToOutage()
 	return holds
-}
-
-// kernelAcknowledges reports whether the server's kernel still acknowledged data when the connection became stale.
-func kernelAcknowledges(cause connection.Cause) bool {
-	return cause == connection.CauseFrozen || cause == connection.CauseNotReading
 }
 
 // markAlive ends the stale state, and sends the held data.

@@ -74,6 +74,8 @@ type outbound struct {
 	isPaused    bool              // send no messages for now: see prepareGroups
 	isDelayed   bool              // the same, for a fixed time after a reconnect: see firstDelay
 
+	isReset bool // the end of the connection has discarded the socket's data; set before conn.closed is closed
+
 	// Owned by the writer. The supervisor reads them after the writer has ended.
 	log          *takeback.Log // the messages that may still be in the kernel; may be nil
 	front        []byte        // control operations, which are written before the current chunk
@@ -169,15 +171,17 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
-		if c.mayTakeBack(loss) {
+		c.out.isReset = c.mustReset(loss)
+		if c.out.isReset {
 			c.out.log.Stop() // detach calls Take
 		}
 		close(c.closed)
 		signal(c.core.wake) // it may be the spare line
-		if halfClose {
-			drain := liveness.HalfClose(c.nc)
-			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
-			c.core.leftBehind.Go(func() { drain(c.core.ctx) })
+		switch {
+		case c.out.isReset:
+			c.core.goUntilClosed(liveness.Reset(c.nc))
+		case halfClose:
+			c.core.goUntilClosed(liveness.HalfClose(c.nc))
 		}
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
 		// block because the socket is full. Errors do not matter here.
@@ -186,11 +190,24 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 	})
 }
 
-// mayTakeBack reports whether the end of c should stop its socket. A paused server must not get a reset: it would discard
-// the messages that it has not read.
-func (c *conn) mayTakeBack(loss *connection.Loss) bool {
+// mustReset reports whether the end of c must discard the data in its socket. After Close, no newer message can overtake it.
+func (c *conn) mustReset(loss *connection.Loss) bool {
 	cause := cmp.Or(c.stale.Load(), loss).Cause
-	return c.out.isOwn.Load() && cause.Stale() && !liveness.MayBePaused(cause) && c.core.ctx.Err() == nil
+	return c.out.isOwn.Load() && liveness.IsCutOff(cause) && c.core.ctx.Err() == nil
+}
+
+// takeBack returns the messages that have never left the socket of c, which has ended. err is for Event.TakeBackErr.
+func (c *conn) takeBack() (messages []byte, err error) {
+	switch cause := cmp.Or(c.stale.Load(), c.loss).Cause; {
+	case liveness.MayBePaused(cause):
+		return nil, takeback.ErrAcknowledged
+	case !c.out.isReset:
+		return nil, nil
+	case c.core.cfg.AwayBuffer == 0:
+		return nil, takeback.ErrNoBuffer
+	}
+	messages, _, err = c.out.log.Take()
+	return messages, err
 }
 
 // completeLoss fills in the fields of a loss that are known from the connection, unless that was done before.

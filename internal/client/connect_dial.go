@@ -51,11 +51,11 @@ func (d *dialer) applyInfo(c *conn, info *wire.InfoLine) {
 }
 
 // lookUp is search.Resolver.LookUp. A custom Config.Dial gets the name, and makes the lookup.
-func (d *dialer) lookUp(s server) (addresses []string, ended <-chan struct{}) {
+func (d *dialer) lookUp(ctx context.Context, s server) (addresses []string, ended <-chan struct{}) {
 	if d.cfg.Dial != nil {
 		return []string{s.address}, nil
 	}
-	return d.dns.LookUp(s.address)
+	return d.dns.LookUp(ctx, s.address)
 }
 
 // attempt is one attempt to connect to a server, up to the first PONG.
@@ -102,17 +102,7 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			(<-results).conn.dismiss()
 		}
 	}()
-	untried, lookedUp := d.lookUp(a.server) // lookedUp is nil if no DNS lookup is running
-	if len(untried) > 0 && lookedUp != nil {
-		// New addresses are better than old ones, but the DNS server may not answer.
-		select {
-		case <-lookedUp:
-			untried, _ = d.dns.Result(a.address)
-			lookedUp = nil
-		case <-time.After(search.DNSWait):
-		case <-ctx.Done():
-		}
-	}
+	untried, lookedUp := d.lookUp(ctx, a.server) // lookedUp is nil if no DNS lookup is running
 	var tried []string
 	var furthest result // of the failed attempts, the one that came furthest: it has the highest outcome
 	var latestBegan time.Time

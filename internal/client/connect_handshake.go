@@ -49,6 +49,26 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected tim
 	return connect, "", nil
 }
 
+// identify returns the ID of the server at an address, or "" if no INFO arrives before ctx ends. It does not log in.
+func (d *dialer) identify(ctx context.Context, s server, address string) string {
+	nc, err := d.connect(ctx, "tcp", address)
+	if err != nil {
+		return ""
+	}
+	c := newConn(d.core, nc, s)
+	defer c.dismiss()
+	defer context.AfterFunc(ctx, c.dismiss)()
+	if d.cfg.TLSFirst && c.login.tls == nil {
+		if err := d.handshake(c); err != nil {
+			return ""
+		}
+	}
+	if err := c.awaitInfo(); err != nil {
+		return ""
+	}
+	return c.info.ServerID
+}
+
 // isTooBusyForTLS reports whether the client should spare the server a TLS handshake, because its INFO was late: see
 // lateInfo.
 func (c *conn) isTooBusyForTLS(a *attempt) bool {

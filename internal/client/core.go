@@ -21,7 +21,7 @@ type core struct {
 	cancel context.CancelFunc
 	wake   chan struct{} // has a value when the supervisor must check the lines
 
-	leftBehind sync.WaitGroup // the connections that paused servers may still read, or that need a reset
+	leftBehind sync.WaitGroup // the work for old connections: a paused server may still read them, or they need a reset
 	counters   counters       // atomic, or guarded by mu
 
 	// mu guards the fields below, and most fields of the parts. It is held only for short operations in memory, never
@@ -157,4 +157,9 @@ func (co *core) connNumber(c *conn) int64 {
 		n++ // it will be the next one
 	}
 	return n
+}
+
+// goUntilClosed calls f in a goroutine that the Client owns. Close cancels its context, and finishClosing waits for it.
+func (co *core) goUntilClosed(f func(context.Context)) {
+	co.leftBehind.Go(func() { f(co.ctx) })
 }

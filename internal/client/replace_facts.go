@@ -19,6 +19,8 @@ func (v *supervisor) facts(now time.Time) lines.Facts {
 	f.HasAlways = cl.mayHaveSpare(own) && cl.subs.withLines[Always] > 0
 	f.HasOnDoubt = cl.mayHaveSpare(own) && cl.subs.withLines[OnDoubt] > 0 && cl.cfg.SecondLine
 	f.PausedWait = own.tracker.path.PausedWait(cl.cfg.PausedWait)
+	f.RecheckWait = lines.RecheckWait(own.tracker.path.MinRTT)
+	isLeavingWithData := own.out.leaving != nil && own.tracker.unconfirmed().Messages > 0
 	f.Exchanged = cl.counters.inMessages.Load() + own.tracker.confirmed.Messages
 	doubt, hasUseForDoubt := cl.silence.Doubt(own.LastHeard(), own.askedAt(now), own.tracker.answered), f.HasAlways || f.HasOnDoubt || spare != nil
 	f.Lines[merge.Own] = lines.Line{Server: own.describeServer(), Doubt: doubt, Answered: own.tracker.answered.Sent}
@@ -36,6 +38,9 @@ func (v *supervisor) facts(now time.Time) lines.Facts {
 	cl.mayDoubt.Store(f.HasAlways || f.HasOnDoubt)
 	if hasUseForDoubt {
 		f.Lines[merge.Own].Doubt.Excuse(now, func() bool { return own.Busy.Load() || own.TCP().Unread > 0 })
+	}
+	if isLeavingWithData && liveness.IsUploading(own.TCP()) {
+		f.IsBusy = true
 	}
 	if loss := v.staleLoss; loss != nil {
 		f.TCP = own.TCP()

@@ -99,7 +99,8 @@ func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, trie
 	}
 	e := connection.Event{
 		Kind: connection.EventResumed, At: next.login.confirmedAt, Server: next.server.String(), Loss: loss,
-		Unconfirmed: old.unconfirmed, TakenBack: old.takenBack, PeerHeard: next.peerHeard(), Attempt: tries,
+		Unconfirmed: old.unconfirmed, TakenBack: old.takenBack, TakeBackErr: old.takeBackErr,
+		PeerHeard: next.peerHeard(), Attempt: tries,
 	}
 	cl.mu.Lock()
 	cl.describe(o, old.conn, next, &e)
@@ -122,11 +123,6 @@ func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Eve
 
 // detach is called when the goroutines of the own line have ended.
 func (cl *Client) detach(c *conn) leftovers {
-	unsent, _ := c.out.log.Take()
-	if len(unsent) > 0 {
-		// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
-		cl.leftBehind.Go(func() { c.out.log.RepeatReset(cl.ctx) })
-	}
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.own = nil
@@ -135,7 +131,7 @@ func (cl *Client) detach(c *conn) leftovers {
 	if c.stale.Load() == nil {
 		cl.endUse(c, c.loss)
 	}
-	return cl.requeue(c, unsent)
+	return cl.requeue(c)
 }
 
 // endUse ends the use of a connection. mu is held.

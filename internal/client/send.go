@@ -81,11 +81,12 @@ type leftovers struct {
 	unconfirmed connection.Tally     // the server may or may not have them
 	atRisk      []connection.Message // those that KeepUnconfirmed has kept
 	takenBack   connection.Tally     // they were written, but never left this machine
+	takeBackErr error                // why none of the unconfirmed ones could be taken back
 }
 
-// requeue queues the messages of c again that its server cannot have, and with Resend also the unconfirmed ones. unsent is
-// the result of takeback.Log.Take. The goroutines of c have ended. mu is held.
-func (tx *sender) requeue(c *conn, unsent []byte) (left leftovers) {
+// requeue queues the messages of c again that its server cannot have, and with Resend also the unconfirmed ones.
+// The goroutines of c have ended. mu is held.
+func (tx *sender) requeue(c *conn) (left leftovers) {
 	defer tx.out.markWaiting(time.Now())
 	if tx.cfg.Resend {
 		left.unconfirmed = c.tracker.unconfirmed()
@@ -103,10 +104,14 @@ func (tx *sender) requeue(c *conn, unsent []byte) (left leftovers) {
 		c.tracker.unsend(ch.tally)
 		tx.out.pushFront(ch)
 	}
+	unsent, takeBackErr := c.takeBack()
 	left.takenBack = tx.out.prepend(unsent, cmp.Or(c.stale.Load(), c.loss).At)
 	left.atRisk = left.atRisk[:max(0, len(left.atRisk)-int(left.takenBack.Messages))]
 	c.tracker.unsend(left.takenBack)
 	left.unconfirmed = c.tracker.unconfirmed()
+	if left.unconfirmed.Messages > 0 {
+		left.takeBackErr = takeBackErr
+	}
 	tx.unconfirmedTotal, tx.unconfirmedNow = tx.unconfirmedTotal.Plus(left.unconfirmed), left.unconfirmed
 	tx.takenBack = tx.takenBack.Plus(left.takenBack)
 	return left

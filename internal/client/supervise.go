@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -30,6 +31,8 @@ type supervisor struct {
 	isSearchStopped bool
 	found           chan *conn // gets its result; nil unless it runs
 	cutOff          cutOffCheck
+
+	rechecked chan lines.Event // gets the result of a recheck
 }
 
 // endedLine has the facts for EventLost and EventResumed.
@@ -45,6 +48,7 @@ func (cl *Client) supervise(c *conn) {
 	cfg := lines.Config{Adopts: true, GiveUpAfter: cl.cfg.GiveUpAfter, LeaveTimeout: cmp.Or(cl.cfg.AttemptTimeout, DefaultAttemptTimeout)}
 	v := &supervisor{client: cl, machine: lines.New(cfg), timer: time.NewTimer(time.Hour), own: c, spare: spareLine{client: cl}}
 	v.compared = make(chan lines.Event, 1)
+	v.rechecked = make(chan lines.Event)
 	defer v.timer.Stop()
 	v.step(lines.Event{Kind: lines.Opened})
 	for cl.ctx.Err() == nil {
@@ -70,6 +74,8 @@ func (v *supervisor) awaitEvent() {
 	case next := <-v.found:
 		v.handleFound(next)
 	case e := <-v.compared:
+		v.step(e)
+	case e := <-v.rechecked:
 		v.step(e)
 	case next := <-v.cutOff.found:
 		v.handleCutOffCheck(next)
@@ -158,6 +164,8 @@ func (v *supervisor) do(a lines.Action) {
 		cl.silence.WakeAt(a.At)
 	case lines.Leave:
 		v.leave(a.Loss, a.IsForced)
+	case lines.Recheck:
+		v.recheck(a)
 	case lines.CloseOwn:
 		v.own.abandon(a.Loss)
 	case lines.CloseSpare:
@@ -228,6 +236,20 @@ func (v *supervisor) compare(round merge.Round) {
 			cl.updateProtection(own, sum.Protection, v.spare.lastSID)
 		}
 		v.compared <- lines.Event{Kind: lines.Compared, Summary: sum, IsWaiting: cl.protection.IsWaiting(time.Now())}
+	})
+}
+
+func (v *supervisor) recheck(a lines.Action) {
+	own := v.own
+	v.client.goUntilClosed(func(ctx context.Context) {
+		ctx, cancel := context.WithDeadline(ctx, a.At)
+		defer cancel()
+		e := lines.Event{Kind: lines.Rechecked, Loss: a.Loss}
+		e.Server.ID = v.client.dialer.identify(ctx, own.server, own.login.address)
+		select {
+		case v.rechecked <- e:
+		case <-ctx.Done():
+		}
 	})
 }
 

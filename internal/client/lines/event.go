@@ -15,14 +15,15 @@ import (
 type EventKind uint8
 
 const (
-	Tick     EventKind = iota // time has passed, or a fact has changed
-	Opened                    // the own line is in use: its server has confirmed the subscriptions
-	Stale                     // the own line's detector has found Loss
-	Alive                     // the stale line works again
-	Ended                     // the own line has ended with Loss, or Promote has failed
-	Found                     // the search has a result: the spare line, or a probe
-	Compared                  // the result of Compare
-	Left                      // the host has sent the UNSUBs for Leave
+	Tick      EventKind = iota // time has passed, or a fact has changed
+	Opened                     // the own line is in use: its server has confirmed the subscriptions
+	Stale                      // the own line's detector has found Loss
+	Alive                      // the stale line works again
+	Ended                      // the own line has ended with Loss, or Promote has failed
+	Found                      // the search has a result: the spare line, or a probe
+	Compared                   // the result of Compare
+	Left                       // the host has sent the UNSUBs for Leave
+	Rechecked                  // a server has answered a Recheck
 )
 
 // Event is the input of a Step. The driver must not pass events of a connection or a search that has ended.
@@ -30,12 +31,12 @@ type Event struct {
 	Kind  EventKind
 	Facts Facts // with every event, so that no decision uses old ones
 
-	Loss     *connection.Loss // Stale, Ended
+	Loss     *connection.Loss // Stale, Ended; Rechecked: that of the Recheck
 	DeafFrom time.Time        // Stale, Ended: from when the line may have missed messages
 	Gap      merge.Gap        // Opened or Ended after Promote: the result of merge.Set.Promote
 	At       time.Time        // Opened, Found: when the server answered
 
-	Server      Server    // Found, for a probe
+	Server      Server    // Found, for a probe; Rechecked
 	CutOffSince time.Time // Found, without a Search: only this server reaches JetStream, so the host must move there
 
 	Summary   merge.Summary // Compared
@@ -55,12 +56,13 @@ type Facts struct {
 	TCP          connection.TCPEvidence
 	IsRecovering bool          // data has arrived, so that Alive is about to follow
 	PausedWait   time.Duration // as liveness.Replacement.MaxPause
+	RecheckWait  time.Duration // how long a Recheck may take; 0 if the host cannot make one
 	IsRefused    bool          // servers answer, but no login works: the host might never get another connection
 	IsEnding     bool          // the host would not connect again
 
 	// While the host is leaving the own line.
 	Exchanged int64 // grows when a message arrives or is confirmed
-	IsBusy    bool  // the reader handles data
+	IsBusy    bool  // the reader handles data, or an upload makes progress
 }
 
 // Line describes a connection at one moment.
@@ -106,6 +108,9 @@ const (
 	// Leave ends the own line with Loss, after its last messages. A host that adopts answers with Left. Unless IsForced
 	// is set, it may refuse because it has a subscription that the last comparison did not include.
 	Leave
+	// Recheck dials the address of the own line, which is stale with Loss, and reads the INFO, until the time At. It ends with
+	// Rechecked, or with no event.
+	Recheck
 	CloseOwn   // close the own line with Loss; ends with Ended
 	CloseSpare // HasFailed is set if its server should be tried late
 	CloseProbe

@@ -96,6 +96,8 @@ func (m *Machine) record(e Event) {
 		m.recordFound(e)
 	case Compared:
 		m.merges.record(e, m.now)
+	case Rechecked:
+		m.recordRechecked(e)
 	case Left:
 		m.own.leaving = leaving{began: m.now, checkedAt: m.now, exchanged: m.facts.Exchanged, hadAll: m.merges.summary.HasAll()}
 	}

@@ -29,6 +29,7 @@ type ownLine struct {
 	leaving   leaving
 	// replacement decides when to close the line. It is nil unless the line is stale, and a server has answered.
 	replacement *liveness.Replacement
+	recheck     recheck
 }
 
 // probe shows that a server answers, for a host that does not adopt. The zero value is no probe.
@@ -66,6 +67,7 @@ func (m *Machine) recordAlive() {
 		return
 	}
 	m.own.replacement = nil
+	m.own.recheck = recheck{}
 	m.closeProbe()
 	m.resume(liveness.Outage{Cause: m.outage.loss.Cause, From: m.outage.from, To: m.now, IsRevived: true, IsCovered: m.spareHasAll()})
 }
@@ -106,6 +108,14 @@ func (m *Machine) spareHasAll() bool {
 	return m.cfg.Adopts && m.spare.isOpen() && m.merges.summary.Subscribed > 0 && m.merges.summary.HasAll()
 }
 
+// doesSpareAnswer reports whether the spare line has answered a PING since the own line has become silent, and is not late
+// with the next PONG. Both servers may have failed, and a paused one still has the messages.
+func (m *Machine) doesSpareAnswer() bool {
+	spare := m.facts.Lines[merge.Spare]
+	isLate := !spare.Doubt.Asked.IsZero() && m.now.Sub(spare.Doubt.Asked) > merge.Overlap
+	return spare.Answered.After(m.outage.loss.Evidence.LastHeard) && !isLate
+}
+
 // endOwn closes or leaves the own line, if it is time.
 func (m *Machine) endOwn() {
 	switch {
@@ -138,9 +148,16 @@ func (m *Machine) endStale() {
 		return
 	}
 	isDue := r != nil && r.Due(m.now, m.facts.TCP)
+	isReplaced := isDue && (m.cfg.Adopts || m.probe.isOpen())
+	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack
 	switch {
-	case isSearchOver && !m.facts.IsRefused, m.spareHasAll(), isDue && (m.cfg.Adopts || m.probe.isOpen()):
+	case isSearchOver && !m.facts.IsRefused:
 		m.closeOwn(m.outage.loss)
+	case isReplaced, isNeedless:
+		mustWait := m.awaitsRecheck()
+		if !mustWait {
+			m.closeOwn(m.outage.loss)
+		}
 	case isDue && !m.search.isRunning: // the server answered too long ago
 		m.stopSearch()
 		m.startSearch(search.Request{Reason: search.ForLoss})
@@ -165,7 +182,11 @@ func (m *Machine) updateReplacement() {
 			Answered: moment.Max(answer.answeredAt, loss.At), MaxPause: m.facts.PausedWait,
 		}
 	}
-	m.own.replacement.New = answer.server.ServerID
+	r := m.own.replacement
+	r.New = answer.server.ServerID
+	if m.own.recheck.isBack {
+		r.New = r.Old
+	}
 }
 
 func (m *Machine) hasGivenUp() bool {

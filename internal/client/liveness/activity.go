@@ -17,6 +17,10 @@ type Activity struct {
 	noTCP      atomic.Bool   // the kernel has no usable data about the connection
 	wakeOnData atomic.Bool   // wake the Watcher when data arrives
 	wake       chan struct{} // holds a token when the Watcher must check now
+
+	// mayHaveOldData is set while the connection is stale, if there is no TCP_INFO. The socket may still have data from before
+	// the loss. Then only a read that has waited is a sign of life.
+	mayHaveOldData atomic.Bool
 }
 
 // NewActivity returns the Activity of a new connection. The time of the last data is now. Times are stored as durations
@@ -50,13 +54,22 @@ type Socket struct {
 }
 
 func (s *Socket) Read(b []byte) (int, error) {
+	a := s.Activity
+	var began time.Time
+	mustWait := a.mayHaveOldData.Load()
+	if mustWait {
+		began = time.Now()
+	}
 	n, err := s.Conn.Read(b)
-	if n > 0 {
-		s.Activity.lastByte.Store(int64(time.Since(s.Activity.base)))
-		s.Activity.Received.Add(int64(n))
-		if s.Activity.wakeOnData.Load() {
-			s.Activity.WakeWatcher()
-		}
+	if n == 0 {
+		return n, err
+	}
+	if isOld := mustWait && time.Since(began) <= readSlack; !isOld {
+		a.lastByte.Store(int64(time.Since(a.base)))
+	}
+	a.Received.Add(int64(n))
+	if a.wakeOnData.Load() {
+		a.WakeWatcher()
 	}
 	return n, err
 }
@@ -89,15 +102,4 @@ func Below(nc net.Conn) net.Conn {
 		}
 		nc = wrapper.NetConn()
 	}
-}
-
-// ReadOld is like Read, but data that is already there is no sign of life.
-func (s *Socket) ReadOld(b []byte) (int, error) {
-	began := time.Now()
-	n, err := s.Conn.Read(b)
-	s.Activity.Received.Add(int64(n))
-	if n > 0 && time.Since(began) > readSlack {
-		s.Activity.lastByte.Store(int64(time.Since(s.Activity.base)))
-	}
-	return n, err
 }

@@ -26,6 +26,8 @@ const PollInterval = 20 * time.Millisecond
 func (w *Watcher) AwaitRecovery(loss *connection.Loss, gone <-chan struct{}, poll func(connection.TCPEvidence)) bool {
 	isUnheard := loss.Cause == connection.CauseUnheard
 	w.Activity.wakeOnData.Store(!isUnheard)
+	w.Activity.mayHaveOldData.Store(!loss.TCP.Known)
+	defer w.Activity.mayHaveOldData.Store(false)
 	var ticks <-chan time.Time
 	if isUnheard || poll != nil {
 		ticker := time.NewTicker(PollInterval)
@@ -57,11 +59,23 @@ func (w *Watcher) AwaitRecovery(loss *connection.Loss, gone <-chan struct{}, pol
 // may wait for a blocked write, which only closing the connection ends.
 const maxReadDelay = time.Second
 
-// IsRecovering is like IsAlive, but also counts data that is not read yet. It is the last check before a stale connection
-// is closed.
+// IsRecovering is like IsAlive, but also counts data that is not read yet, and an upload that continues. It is the last check
+// before a stale connection is closed.
 func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
 	hasArrived := tcp.Known && tcp.SinceData < min(now.Sub(loss.At)+arrivalTolerance, maxReadDelay)
-	return hasArrived && loss.Cause != connection.CauseUnheard || IsAlive(a, loss, tcp, now)
+	hasUploadResumed := tcp.Acked > loss.TCP.Acked && IsUploading(tcp)
+	return hasArrived && loss.Cause != connection.CauseUnheard || hasUploadResumed || IsAlive(a, loss, tcp, now)
+}
+
+// maxAckGap is how long an upload may get no acknowledgement, and still make progress. On a narrow link, TCP needs over a
+// second to repeat a lost segment.
+const maxAckGap = 2 * time.Second
+
+// IsUploading reports whether the server's kernel is taking data, and more is to come. A PING waits behind that data, so the
+// server cannot have answered yet. Unsent data counts, because BBR often has none in flight.
+func IsUploading(tcp connection.TCPEvidence) bool {
+	hasData := tcp.Unacked > 0 || tcp.Unsent > 0
+	return hasData && !tcp.ZeroWindow && tcp.SinceAck < maxAckGap
 }
 
 // arrivalTolerance is more than the possible error of connection.TCPEvidence.SinceData: the kernel's clock has

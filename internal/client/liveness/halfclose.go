@@ -12,9 +12,10 @@ import (
 // maxHalfClosed is how long a paused server has the time to read a connection that was left.
 const maxHalfClosed = 2 * time.Minute
 
-// MayBePaused reports whether the server of a stale connection may still read it later.
+// MayBePaused reports whether the kernel of a stale connection's server still acknowledged data. That server may still read
+// the connection later.
 func MayBePaused(cause connection.Cause) bool {
-	return cause == connection.CauseFrozen || cause == connection.CauseNotReading || cause == connection.CauseStale
+	return cause == connection.CauseFrozen || cause == connection.CauseNotReading
 }
 
 // HalfClose closes the socket below nc for its users: their Read and Write fail. The server sees only the end of its

@@ -13,12 +13,15 @@ const MaxInfo = 1 << 20
 // ErrNoInfo is the error for a first line that is no INFO.
 var ErrNoInfo = errors.New("the server did not send INFO first")
 
-// Info has the fields of an INFO that identify the server, and the path to it.
+// Info has the fields of an INFO that identify the server and the path to it, and its limits for messages.
 type Info struct {
 	ID       string `json:"server_id"`
 	Cluster  string `json:"cluster"`
 	Port     int    `json:"port"`
 	ClientIP string `json:"client_ip"`
+
+	MaxPayload int64 `json:"max_payload"`
+	Headers    bool  `json:"headers"`
 }
 
 // ReadInfo reads a server's first line, the INFO. data has all bytes that were read, because the client must get them.

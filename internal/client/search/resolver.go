@@ -32,8 +32,9 @@ type dnsResult struct {
 }
 
 const (
-	// DNSWait is how long an attempt waits for a lookup before it uses an address from an earlier one.
-	DNSWait = 50 * time.Millisecond
+	// dnsWait is how long a lookup may take before the addresses of an earlier one are used. The name may have moved, and
+	// its old server may still answer. The wait includes the separate lookups after lookUpAgain.
+	dnsWait = lookUpAgain + ParallelDelay
 	// lookUpEvery is the minimum time between two lookups of a name.
 	lookUpEvery = 2 * time.Second
 	// lookUpFor limits a lookup. It is long, because a lookup takes some seconds if the first of several DNS servers
@@ -43,12 +44,12 @@ const (
 	lookUpAgain = time.Second
 )
 
-// LookUp returns the known addresses of a server, which is a host and a port. It also begins a DNS lookup, unless the last
-// one was less than lookUpEvery ago. ended is closed when the lookup has ended; Result then returns the new addresses. ended
-// is nil if no lookup is in progress. A lookup continues even if the attempt that needs it ends.
-func (r *Resolver) LookUp(server string) (addresses []string, ended <-chan struct{}) {
+// LookUp returns the addresses of a server, which is a host and a port. It begins a DNS lookup, unless the last one was
+// less than lookUpEvery ago, and waits for that as await does. ended is closed when the lookup has ended; Result then
+// returns the new addresses. ended is nil if no lookup was needed. A lookup continues even if ctx ends.
+func (r *Resolver) LookUp(ctx context.Context, server string) (addresses []string, ended <-chan struct{}) {
 	dns := r.refresh(server)
-	return slices.Clone(dns.addresses), dns.ended
+	return r.await(ctx, server, dns), dns.ended
 }
 
 // refresh begins a lookup if one is due, and returns a copy of the server's state.
@@ -114,9 +115,12 @@ func (r *Resolver) await(ctx context.Context, server string, dns dnsResult) []st
 	if dns.ended == nil {
 		return slices.Clone(dns.addresses)
 	}
-	wait := DNSWait
-	if len(dns.addresses) == 0 {
+	wait := dnsWait
+	switch {
+	case len(dns.addresses) == 0: // the caller has nothing wrong to use meanwhile
 		wait = ParallelDelay
+	case dns.err != nil: // the name server was down at the last lookup
+		wait = 0
 	}
 	select {
 	case <-dns.ended:

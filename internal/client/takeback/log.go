@@ -4,10 +4,12 @@
 // it, and another connection can send it without causing a duplicate. The kernel does not return that data, only its length.
 // So a Log has a copy of the messages that may still be there.
 //
-// It needs Linux, and a plain *net.TCPConn: the bytes of another transport are not those that the kernel counts.
+// It needs Linux, and a plain *net.TCPConn: the bytes of another transport are not those that the kernel counts. It needs
+// no privilege.
 package takeback
 
 import (
+	"errors"
 	"net"
 	"slices"
 	"sync"
@@ -38,25 +40,35 @@ var blocks = sync.Pool{New: func() any { return new(block) }}
 
 // Log has the last messages that a socket has accepted. A nil Log takes nothing back.
 //
-// Stop may be called at any time. The other methods must not run at the same time as each other, or as a write.
+// Stop may be called during a write or an Add. The other methods must not run at the same time as each other, or as a write.
 type Log struct {
 	// Fixed after construction.
-	socket         *socket
-	local, remote  net.Addr
-	accepted       *atomic.Int64
-	unacknowledged bool
+	socket   *socket
+	accepted *atomic.Int64
 
 	blocks []*block // the oldest first
+
+	// Set by Stop.
+	counts         counts
+	acceptedAtStop int64
+	stopErr        error
 }
+
+// Reasons why no message is taken back, for connection.Event.TakeBackErr.
+var (
+	ErrUnsupported  = errors.New("that needs Linux with TCP_INFO, and a dialer that returns a plain TCP socket")
+	ErrAcknowledged = errors.New("the server may be paused and still read them, or a proxy has accepted them")
+	ErrNoBuffer     = errors.New("there is no reconnect buffer for them")
+)
 
 // NewLog returns nil if nc does not support a take-back. accepted counts the bytes that nc has accepted, below TLS. With
 // unacknowledged, Take also returns the messages that were sent and not acknowledged. The server may have those.
 func NewLog(nc net.Conn, accepted *atomic.Int64, unacknowledged bool) *Log {
-	s := socketOf(nc)
+	s := socketOf(nc, unacknowledged)
 	if s == nil {
 		return nil
 	}
-	return &Log{socket: s, local: nc.LocalAddr(), remote: nc.RemoteAddr(), accepted: accepted, unacknowledged: unacknowledged}
+	return &Log{socket: s, accepted: accepted}
 }
 
 // Add is called after a write, with its operations, and the count of accepted bytes before it. Pass no operations if there
@@ -86,7 +98,7 @@ func (l *Log) Add(ops []byte, offset int64) {
 // trim frees the blocks that cannot be taken back any more.
 func (l *Log) trim() (hasAllLeft bool) {
 	accepted := l.accepted.Load()
-	queued, ok := l.socket.queued(l.unacknowledged)
+	queued, ok := l.socket.queued()
 	n := 0
 	for ; ok && n < len(l.blocks) && l.blocks[n].end <= accepted-queued; n++ {
 		if b := l.blocks[n]; cap(b.data) <= maxReused {
@@ -98,20 +110,31 @@ func (l *Log) trim() (hasAllLeft bool) {
 	return ok && queued == 0
 }
 
-// Stop closes the connection for its users if the server's machine does not acknowledge, or has reset the connection. The
-// kernel then sends no new data. The caller must call Take when the last write has returned.
-func (l *Log) Stop() (isStopped bool) { return l != nil && l.socket.stop() }
-
-// Take returns the messages whose last byte has not left, in order, if Stop has returned true. The kernel then discards its
-// data. That includes the few segments that it would have sent again after a short cut.
-func (l *Log) Take() (messages []byte, count connection.Tally) {
-	if l == nil {
-		return nil, count
+// Stop resets the connection, and records how much had left. The kernel discards its data, also the few segments that it
+// would have sent again after a short cut. The caller must close the socket, and call Take when the last write has returned.
+func (l *Log) Stop() {
+	if l != nil {
+		l.acceptedAtStop = l.accepted.Load()
+		l.counts, l.stopErr = l.socket.stop()
 	}
-	messages, count = messagesAfter(l.blocks, l.accepted.Load()-l.socket.unreachable(l.unacknowledged))
+}
+
+// Take returns the messages whose last byte had not left at Stop, in order. After an error, there are none.
+func (l *Log) Take() (messages []byte, count connection.Tally, err error) {
+	if l == nil {
+		return nil, count, ErrUnsupported
+	}
+	if l.stopErr != nil {
+		return nil, count, l.stopErr
+	}
+	accepted := l.accepted.Load()
+	unsent, err := l.counts.unsent(accepted - l.acceptedAtStop)
+	if err != nil {
+		return nil, count, err
+	}
+	messages, count = messagesAfter(l.blocks, accepted-unsent)
 	l.blocks = nil
-	l.socket.release(count.Messages > 0)
-	return messages, count
+	return messages, count, nil
 }
 
 // messagesAfter returns the messages that end after an offset. TLS only adds bytes, so with it, a message ends at the

@@ -7,12 +7,15 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"vigil/internal/client/liveness"
+	"vigil/internal/failover"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
@@ -51,7 +54,7 @@ func (l *link) write(ops []byte) {
 }
 
 func (l *link) isUnanswered() (is bool) {
-	_ = l.socket.raw.Control(func(fd uintptr) { is = isCutOff(int(fd)) })
+	_ = l.socket.raw.Control(func(fd uintptr) { is = failover.ReadTCP(int(fd)).IsUnanswered() })
 	return is
 }
 
@@ -67,7 +70,7 @@ func (l *link) setCut(c *net.TCPConn, isCut bool) {
 	})
 }
 
-// The cut heals at the worst moment: after the unsent bytes were counted, and before the socket is closed.
+// The cut heals at the worst moment: acknowledgements arrive while Stop runs.
 func TestServerNeverGetsWhatIsTakenBack(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -84,21 +87,53 @@ func TestServerNeverGetsWhatIsTakenBack(t *testing.T) {
 				l.write(op)
 				all = append(all, op...)
 			}
-			testenv.Eventually(t, "the stop", l.Stop)
-			taken, count := messagesAfter(l.blocks, l.sent.Load()-l.socket.unreachable(false))
+			var healing sync.WaitGroup
+			isRace := seed%4 >= 2
+			if isRace {
+				l.setCut(cut, false)
+				healing.Go(func() { _, _ = l.server.Write([]byte(wire.PingLine)) })
+			}
+			l.Stop()
+			healing.Wait()
+			taken, count, err := l.Take()
+			testenv.Must(t, err)
 			l.setCut(cut, false)
 			_, _ = l.server.Write([]byte(wire.PingLine))
 			_ = l.server.SetReadDeadline(time.Now().Add(time.Duration(rng.IntN(1000)) * time.Millisecond))
 			got, _ := io.ReadAll(l.server)
-			l.socket.release(true)
 
-			if count.Messages < 50 || !bytes.HasSuffix(all, taken) {
+			if count.Messages < 50 && !isRace || !bytes.HasSuffix(all, taken) {
 				t.Fatalf("took %v back, want at least the last 50", count)
 			}
-			if first, _ := Operation(taken); len(got) >= len(all)-len(taken)+first {
+			if first, _ := Operation(taken); first > 0 && len(got) >= len(all)-len(taken)+first {
 				t.Errorf("the server has %d of %d bytes, but %d were taken back", len(got), len(all), len(taken))
 			}
 		})
+	}
+}
+
+// This test needs no privilege: the server's full buffer keeps the data in our kernel. The server's reads let more of it
+// leave while Stop runs.
+func TestEachMessageHasLeftOrIsTakenBack(t *testing.T) {
+	for range 30 {
+		l := newLink(t, false)
+		op := wire.AppendPub(nil, "s", "", make([]byte, 1000))
+		sent := 0
+		for queued := int64(0); queued < 100<<10; queued, _ = l.socket.queued() {
+			l.write(op)
+			sent++
+		}
+		received := make(chan int)
+		go func() {
+			got, _ := io.ReadAll(l.server)
+			received <- len(got) / len(op)
+		}()
+		l.Stop()
+		_, count, err := l.Take()
+		testenv.Must(t, err)
+		if arrived := testenv.Await(t, "the reset", received); arrived+int(count.Messages) != sent {
+			t.Fatalf("of %d messages, %d have arrived and %d were taken back", sent, arrived, count.Messages)
+		}
 	}
 }
 
@@ -106,16 +141,13 @@ func TestUnacknowledged(t *testing.T) {
 	t.Parallel()
 	l := newLink(t, true)
 	l.write(wire.AppendPub(nil, "before", "", nil))
-	testenv.Eventually(t, "the acknowledgement", func() bool { n, _ := l.socket.queued(true); return n == 0 })
-	if l.Stop() {
-		t.Fatal("a connection that works was stopped")
-	}
+	testenv.Eventually(t, "the acknowledgement", func() bool { n, _ := l.socket.queued(); return n == 0 })
 	l.setCut(l.server, true)
 	want := wire.AppendPub(nil, "after", "", nil)
 	l.write(append([]byte(wire.PingLine), want...))
-	testenv.Eventually(t, "a retransmission", l.Stop)
-	if got, count := l.Take(); !bytes.Equal(got, want) || count.Messages != 1 {
-		t.Errorf("took %q back (%v), want %q", got, count, want)
+	l.Stop()
+	if got, count, err := l.Take(); !bytes.Equal(got, want) || count.Messages != 1 {
+		t.Errorf("took %q back (%v, %v), want %q", got, count, err, want)
 	}
 }
 
@@ -126,10 +158,10 @@ func TestResetArrivesAfterTheCut(t *testing.T) {
 	testenv.Must(t, l.server.SetKeepAlive(false))
 	l.setCut(l.server, true)
 	l.write(wire.AppendPub(nil, "s", "", nil))
-	testenv.Eventually(t, "a retransmission", l.Stop)
-	l.Take()
-	time.AfterFunc(3*firstResetWait, func() { l.setCut(l.server, false) })
-	l.RepeatReset(t.Context())
+	l.Stop()
+	repeat := liveness.Reset(l.client)
+	time.AfterFunc(300*time.Millisecond, func() { l.setCut(l.server, false) })
+	repeat(t.Context())
 	testenv.Must(t, l.server.SetReadDeadline(time.Now().Add(testenv.Patience)))
 	if _, err := l.server.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
 		t.Errorf("the server has read with the error %v, want a reset", err)

@@ -149,7 +149,7 @@ func (d *dialer) connect(ctx context.Context, a search.Attempt) (*server, error)
 		return nil, err
 	}
 	a.Connected()
-	s := &server{peer: newPeer(nc), url: urlOf(t), address: t.Address}
+	s := &server{peer: newPeer(nc), target: t, url: urlOf(t), address: t.Address}
 	stopClosing := context.AfterFunc(ctx, func() { nc.Close() })
 	err = d.handshake(s, t)
 	if !stopClosing() || err != nil {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"time"
@@ -78,6 +79,7 @@ func (d *driver) facts(now time.Time) (f lines.Facts) {
 	f.Lines[merge.Own].Server = lines.Server{ServerID: own.id, InLameDuck: d.inLameDuck}
 	if d.loss != nil {
 		f.TCP, f.PausedWait = liveness.TCPInfo(own.Conn, own.Activity), own.evidence().path.PausedWait(p.cfg.PausedWait)
+		f.RecheckWait = lines.RecheckWait(own.evidence().path.MinRTT)
 		f.IsRecovering, f.IsRefused = liveness.IsRecovering(own.Activity, d.loss, f.TCP, now), d.refusal() != nil
 	}
 	return f
@@ -92,6 +94,8 @@ func (d *driver) do(a lines.Action) {
 		d.search = nil
 	case lines.Leave:
 		s.tasks.Go(func() { s.leaveLameDuck(a.Loss) })
+	case lines.Recheck:
+		s.tasks.Go(func() { d.recheck(a) })
 	case lines.CloseOwn:
 		s.leaveServer(a.Loss)
 	case lines.ReportLost:
@@ -120,6 +124,17 @@ func (d *driver) startSearch(r search.Request) {
 			}
 		})
 	})
+}
+
+func (d *driver) recheck(a lines.Action) {
+	s := d.session
+	ctx, cancel := context.WithDeadline(s.ctx, a.At)
+	defer cancel()
+	again, err := s.proxy.dialer.connect(ctx, search.Attempt{Target: s.server.target, Connected: func() {}})
+	if err == nil {
+		again.Close()
+		d.handle(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: lines.Server{ServerID: again.id}})
+	}
 }
 
 // refusal returns the error of a server that answers, but with which TLS fails. A proxy that stops cannot wait for that.

@@ -3,6 +3,7 @@ package proxy
 //vigil:pure
 
 import (
+	"errors"
 	"time"
 
 	"vigil/connection"
@@ -39,3 +40,5 @@ func (g *gap) resumed(s *server, now time.Time) connection.Event {
 	o.Describe(&e)
 	return e
 }
+
+var errNoCopy = errors.New("the proxy keeps no copy of them")

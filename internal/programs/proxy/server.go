@@ -4,12 +4,14 @@ import (
 	"sync/atomic"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/search"
 	"vigil/internal/wire"
 )
 
 // server is a connection to a server whose INFO has arrived. The proxy does not log in.
 type server struct {
 	*peer
+	target  search.Target
 	url     string // for events
 	address string // as in search.Target
 	name    string // for which its certificate must be valid

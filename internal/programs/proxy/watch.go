@@ -122,9 +122,13 @@ func (s *session) leaveServer(loss *connection.Loss) {
 		return
 	}
 	s.end(loss)
-	if liveness.MayBePaused(loss.Cause) {
+	switch {
+	case liveness.MayBePaused(loss.Cause):
 		s.server.spool.leave(&s.proxy.spools)
-	} else {
+	case liveness.IsCutOff(loss.Cause):
+		repeat := liveness.Reset(s.server.Conn)
+		s.proxy.tasks.Go(func() { repeat(s.proxy.shutdown.begun) })
+	default:
 		s.server.Close()
 	}
 }
