@@ -12,6 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/wire"
@@ -34,6 +35,22 @@ func pairOfBrokers(t *testing.T, cfg Config, test func(r *rig, other *peer)) {
 	})
 }
 
+// Only the old connection is still silent, as when TCP waits for its next attempt after a cut.
+func TestServerThatAnswersAgainIsKept(t *testing.T) {
+	pairOfBrokers(t, Config{}, func(r *rig, other *peer) {
+		old := r.peer.conn(0)
+		r.net.Cut(old.nc.RemoteAddr().String())
+		r.publish("1")
+		time.Sleep(3 * time.Second)
+		r.net.Heal(old.nc.RemoteAddr().String())
+		r.publish("2")
+		r.flush()
+		if got, _ := old.payloads(); !slices.Equal(got, []string{"1", "2"}) {
+			t.Errorf("the old connection has brought %q; events: %s", got, r.kinds())
+		}
+	})
+}
+
 func TestAnotherServerTakesOver(t *testing.T) {
 	pairOfBrokers(t, Config{}, func(r *rig, other *peer) {
 		const way = 40 * time.Millisecond
@@ -48,8 +65,8 @@ func TestAnotherServerTakesOver(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		r.wantKinds("the broker vanished", "connected, suspect, lost, resumed")
 		lost, resumed := r.last(connection.EventLost), r.last(connection.EventResumed)
-		// The dial, the login and the subscriptions take a round trip each, and INFO half of one.
-		if d := resumed.At.Sub(lost.At); d > DefaultRetryBase+7*way+liveness.PollInterval {
+		// The dial, the login and the subscriptions take a round trip each, and INFO half of one. The old server gets a last try.
+		if d := resumed.At.Sub(lost.At); d > DefaultRetryBase+7*way+lines.RecheckWait(0)+liveness.PollInterval {
 			t.Errorf("back %v after the loss", d)
 		}
 		if resumed.Attempt != 1 || resumed.Loss.Answering != "nats://other:4222" {

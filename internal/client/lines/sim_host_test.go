@@ -67,6 +67,7 @@ func (h *host) step(e lines.Event) {
 	h.checkProgress()
 	f := &h.facts
 	*f = lines.Facts{HasNews: h.hasNews, IsFull: h.isFull, PausedWait: lines.DefaultPausedWait}
+	f.RecheckWait = lines.RecheckWait(h.own.answers.MinRTT)
 	for _, s := range h.merges.All() {
 		f.HasAlways = f.HasAlways || s.Host.Lines == merge.Always
 		f.HasOnDoubt = f.HasOnDoubt || s.Host.Lines == merge.OnDoubt && h.script.host != noSecondLine
@@ -77,8 +78,26 @@ func (h *host) step(e lines.Event) {
 	h.nextTick.set(next)
 	for _, a := range actions {
 		h.checkAction(a)
+		if a.Kind == lines.Recheck {
+			h.recheck(a)
+			continue
+		}
 		h.driver.do(a)
 	}
+}
+
+// recheck dials the server of the own line. Its INFO arrives after two round trips.
+func (h *host) recheck(a lines.Action) {
+	c := h.own
+	h.after(4*c.up.delay, func() {
+		if c.server.isReachable() && h.driver.hasLine(merge.Own) && c.isOpen() {
+			h.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: c.server.info()})
+		}
+	})
+}
+
+func (s *server) isReachable() bool {
+	return !s.has(powerLoss, isolate, cut, cutUp, cutDown, kill) && !s.isPaused()
 }
 
 func (h *host) describe(side merge.Side, c *conn) lines.Line {

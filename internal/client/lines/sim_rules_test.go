@@ -91,6 +91,7 @@ func (w *world) checkProgress() {
 
 var actionNames = map[lines.ActionKind]string{
 	lines.Search: "Search", lines.Leave: "Leave", lines.CloseOwn: "CloseOwn", lines.CloseSpare: "CloseSpare", lines.Promote: "Promote",
+	lines.Recheck: "Recheck",
 }
 
 // checkAction is called at the moment of the decision.
@@ -127,6 +128,8 @@ func (h *host) checkReasonToEnd(loss *connection.Loss) {
 	default:
 		h.require(!c.isRecovering(loss), "worse", "a line is closed that works again")
 		h.require(h.config.Adopts || h.search == nil || !h.search.isRefused, "worse", "a line is closed although no login works")
+		wasCutOver := last.is(cut, cutUp, cutDown, isolate) && epoch.Add(last.at+last.length).Before(loss.At)
+		h.require(!last.isAlone || !wasCutOver, "worse", "a server is left although its cut was over at the loss")
 		mustWait := last.isAlone && c.server.isPaused() && c.tcp().Known && !(h.config.Adopts && h.script.hasAlways())
 		h.require(!mustWait || h.now().Sub(loss.At) >= lines.DefaultPausedWait || h.spare != nil && h.spare.subjects != 0,
 			"worse", "a paused server is left before PausedWait")

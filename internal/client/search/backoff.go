@@ -64,6 +64,9 @@ const (
 	// minutes.
 	MaxWaitAtFirst = 500 * time.Millisecond
 	maxWaitLater   = 2 * time.Second
+	// firstRejectedWait makes a refused client try about as often as nats.go does, every 2 s. Each attempt costs the server
+	// a login, and a line in its log.
+	firstRejectedWait = 3 * time.Second
 )
 
 // waitAfterLoss returns the wait before the first attempt after a loss. shortLived is the number of connections in a row
@@ -83,8 +86,11 @@ func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *
 		return random(b.limit(maximum, time.Second<<min((times-1)/2, 10)), rng)
 	case Unsuitable: // the limit doubles with each attempt
 		return upperHalf(b.limit(maximum, b.Base<<min(times-1, 20)), rng)
-	case Rejected: // the limit grows from 2 s to 10 s within 8 minutes
-		return random(b.limit(min(maxWaitLater+since/60, maximum), 2*since), rng)
+	case Rejected:
+		if times == 1 { // the host may have another login for this server
+			return random(b.Base, rng)
+		}
+		return upperHalf(b.limit(maximum, min(firstRejectedWait+since/60, maximum)), rng) // 10 s after 7 minutes
 	case NoAnswer, NotListening, NoInfo:
 		maximum = min(MaxWaitAtFirst+since/500, maximum)
 	}
