@@ -31,7 +31,7 @@ var cases = []struct {
 		"protected by b1, lost a1, unprotected, resumed at b1 with a window,"},
 	{"cut heals", script{1, guardOption, ms, ms, "a", twoServers, []fault{{sec, kill, spare, 20 * sec}, {3 * sec, cut, own, 4 * sec}}},
 		"lost a1, revived with a window."},
-	{"short cut", script{1, subscriber, ms, ms, "b", 0, []fault{{3 * sec, cut, own, 1600 * ms}}},
+	{"short cut", script{1, noSecondLine, ms, ms, "b", 0, []fault{{3 * sec, cut, own, 1600 * ms}}},
 		"lost a1, revived"},
 	{"short cut of the guard", script{1, guardOption, ms, ms, "b", 0, []fault{{3 * sec, cut, own, 1600 * ms}}},
 		"lost a1, revived"},

@@ -33,7 +33,7 @@ var longestWait = [...]time.Duration{
 	// An attempt that ends with a late INFO costs the server no more than one with NoRoom.
 	InfoLate: 4 * time.Second,
 	// Before it refuses a login, the server spends 1 ms on a TLS handshake, and 100 ms on a bcrypt password.
-	Rejected: 10 * time.Second,
+	Rejected: 6 * time.Second,
 	// The server did as much work as for Rejected, and did not finish in time. With more attempts, it would finish none.
 	Unfinished: 15 * time.Second, UnfinishedTLS: 15 * time.Second,
 	// A whole login is wasted. But behind a load balancer, the next attempt may reach another server.
@@ -90,7 +90,7 @@ func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *
 		if times == 1 { // the host may have another login for this server
 			return random(b.Base, rng)
 		}
-		return upperHalf(b.limit(maximum, min(firstRejectedWait+since/60, maximum)), rng) // 10 s after 7 minutes
+		return upperHalf(b.limit(maximum, min(firstRejectedWait+since/120, maximum)), rng) // 6 s after 6 minutes
 	case NoAnswer, NotListening, NoInfo:
 		maximum = min(MaxWaitAtFirst+since/500, maximum)
 	}

@@ -107,7 +107,8 @@ func TestPlanWaits(t *testing.T) {
 		{"too much to do", Unfinished, 1, 2, 0, 1},
 		{"still too much to do", Unfinished, 5, 2, 0, 4},
 		{"not let in", Rejected, 1, 0, 0, 0.05},
-		{"not let in for long", Rejected, 100, 0, 0, 5},
+		{"not let in again", Rejected, 2, 0, 1.5, 3.01},
+		{"not let in for long", Rejected, 200, 0, 3, 6},
 	} {
 		t.Run(tc.why, func(t *testing.T) {
 			least, most := time.Hour, -time.Hour
