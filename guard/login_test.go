@@ -2,7 +2,6 @@ package guard_test
 
 import (
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -64,11 +63,13 @@ func TestTLSNameOfDiscoveredServer(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	s := startTLSCluster(t, ca, "localhost", 3, func(int, *server.Options) {})
-	first := fmt.Sprint("tls://localhost:", s[0].Addr().(*net.TCPAddr).Port)
+	// A server that stops can announce fewer servers. nats.go then forgets them, and learns them again without the name.
+	link := linkTo(t, s[0])
+	first := "tls://" + strings.Replace(link.Addr(), "127.0.0.1", "localhost", 1)
 	nc, r := connectWith(t, first, guard.Config{Heartbeat: never}, nats.Secure(ca.Client()))
 	r.await(connection.EventConnected, 1)
 	testenv.Eventually(t, "all servers", func() bool { return len(nc.Servers()) >= 3 && len(nc.DiscoveredServers()) >= 2 })
-	natsserver.Stop(s[0])
+	testenv.Must(t, link.Close())
 	r.awaitMove(first)
 	subscribeProtected(t, nc)
 }
