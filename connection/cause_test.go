@@ -42,6 +42,7 @@ func TestCauseOfSilence(t *testing.T) {
 		{"zero window, then the host went lately", TCPEvidence{Known: true, Backoff: 3, SinceAck: ms(1200), ZeroWindow: true, Unsent: 9000, Probes: 2}, CauseHostGone},
 		{"zero window, then the host went at the first probe", TCPEvidence{Known: true, Backoff: 2, SinceAck: ms(850), ZeroWindow: true, Unsent: 9000, Probes: 2}, CauseHostGone},
 		{"zero window, then the host went", TCPEvidence{Known: true, Backoff: 4, SinceAck: ms(1800), ZeroWindow: true, Unsent: 9000}, CauseHostGone},
+		{"our own machine has no route", TCPEvidence{Known: true, Backoff: 2, SinceAck: ms(1800), Unsent: 900}, CauseHostGone},
 		{"nothing was acknowledged, and nothing waits for that", TCPEvidence{Known: true, SinceAck: ms(1800)}, CauseStale},
 	} {
 		if got := CauseOfSilence(hb, tc.tcp); got != tc.want {

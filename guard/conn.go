@@ -302,7 +302,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		stale := c.stale.Load()
 		if stale != nil {
 			loss = stale.loss
-			takenBack, err := c.takeBack(loss.Cause)
+			takenBack, err := c.takeBack(loss)
 			c.guard.addStaleWritesToOutage(c, takenBack, err)
 		} else {
 			c.fillMissing(loss)
@@ -319,7 +319,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		}
 		close(c.ended)
 		c.guard.onLoss(c, lines.Ended, loss)
-		c.closeSocket(loss.Cause)
+		c.closeSocket(loss)
 	})
 }
 

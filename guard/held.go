@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/connection"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/takeback"
 )
@@ -211,4 +212,14 @@ func (c *conn) sendUnsent(next []byte) error {
 		}
 	}
 	return err
+}
+
+// dropUnsupported returns the messages that the server of c accepts, and reports the others. At the error for one of those,
+// nats.go would close the connection for good.
+func (c *conn) dropUnsupported(messages []byte) []byte {
+	kept, dropped, why := withoutUnsupported(messages, c.handshake.info)
+	if dropped.Messages > 0 {
+		c.guard.emit(connection.Event{Kind: connection.EventDropped, At: time.Now(), Server: c.name(), Dropped: dropped, Err: why})
+	}
+	return kept
 }

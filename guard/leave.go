@@ -13,15 +13,15 @@ import (
 
 // closeSocket closes the transport. A server that may be paused gets a half-close, so that it still reads the published
 // messages when it continues. One that is cut off gets a reset, so that they do not arrive after newer ones.
-func (c *conn) closeSocket(cause connection.Cause) {
+func (c *conn) closeSocket(loss *connection.Loss) {
 	switch g := c.guard.root(); {
 	case g.isClosedForGood():
 		if c.mayBeReadLater() {
 			c.linger()
 		}
-	case liveness.MayBePaused(cause):
+	case liveness.MayBePaused(loss):
 		g.goUntilClosed(liveness.HalfClose(c.Conn))
-	case c.mustReset(cause):
+	case c.mustReset(loss):
 		g.goUntilClosed(liveness.Reset(c.Conn))
 	}
 	// Close the socket first. If the program's dialer has returned a TLS connection, its Close sends an alert, and
@@ -32,9 +32,9 @@ func (c *conn) closeSocket(cause connection.Cause) {
 
 // mustReset reports whether the end of c must discard the data in its socket. Without a next connection, no newer message
 // can overtake it.
-func (c *conn) mustReset(cause connection.Cause) bool {
+func (c *conn) mustReset(loss *connection.Loss) bool {
 	g := c.guard.root()
-	return liveness.IsCutOff(cause) && g.hooks.options.AllowReconnect && !g.isDraining() && !g.isClosedForGood()
+	return liveness.IsCutOff(loss) && g.hooks.options.AllowReconnect && !g.isDraining() && !g.isClosedForGood()
 }
 
 // goUntilClosed calls f in a goroutine. Its context ends with the program's connection.
@@ -61,7 +61,7 @@ func (c *conn) mayBeReadLater() bool {
 	isUnanswered := tcp.Unacked > 0 && tcp.Backoff > 0 && !tcp.ZeroWindow
 	looksPaused := isLate && tcp.Known && !isUnanswered
 	if s := c.stale.Load(); s != nil {
-		looksPaused = liveness.MayBePaused(s.loss.Cause)
+		looksPaused = liveness.MayBePaused(s.loss)
 	}
 	return looksPaused && c.unconfirmed().Bytes > 0
 }
@@ -89,7 +89,7 @@ func (c *conn) linger() {
 // waits as long as a write of nats.go would, but only for maxHold if the server's machine seems to be gone.
 func (c *conn) sendHeldBeforeClose() {
 	timeout := cmp.Or(c.guard.hooks.options.FlusherTimeout, time.Minute)
-	if s := c.stale.Load(); s != nil && !liveness.MayBePaused(s.loss.Cause) {
+	if s := c.stale.Load(); s != nil && !liveness.MayBePaused(s.loss) {
 		timeout = min(timeout, maxHold)
 	}
 	deadline := time.Now().Add(timeout)
@@ -102,11 +102,11 @@ func (c *conn) sendHeldBeforeClose() {
 // takeBack is called when a stale connection ends. It does nothing unless another connection can send the messages. A
 // paused server keeps its half-close: after a reset, it would discard the messages that it has not read. err is for
 // Event.TakeBackErr.
-func (c *conn) takeBack(cause connection.Cause) (count connection.Tally, err error) {
+func (c *conn) takeBack(loss *connection.Loss) (count connection.Tally, err error) {
 	switch {
-	case liveness.MayBePaused(cause):
+	case liveness.MayBePaused(loss):
 		return count, takeback.ErrAcknowledged
-	case !c.mustReset(cause):
+	case !c.mustReset(loss):
 		return count, nil
 	case !c.plain.Load():
 		return count, errHidden

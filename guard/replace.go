@@ -53,7 +53,7 @@ func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	c.fillMissing(loss)
 	reconnects := o.AllowReconnect && !g.isDraining()
 	holds = c.canResend()
-	c.stale.Store(&staleness{loss: loss, aliveAgain: make(chan struct{}), delaysWrites: reconnects && !holds && !liveness.MayBePaused(loss.Cause)})
+	c.stale.Store(&staleness{loss: loss, aliveAgain: make(chan struct{}), delaysWrites: reconnects && !holds && !liveness.MayBePaused(loss)})
 	if holds {
 		c.startHolding()
 	}

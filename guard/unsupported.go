@@ -2,22 +2,11 @@ package guard
 
 import (
 	"bytes"
-	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/search"
 	"vigil/internal/client/takeback"
 )
-
-// dropUnsupported returns the messages that the server of c accepts, and reports the others. At the error for one of those,
-// nats.go would close the connection for good.
-func (c *conn) dropUnsupported(messages []byte) []byte {
-	kept, dropped, why := withoutUnsupported(messages, c.handshake.info)
-	if dropped.Messages > 0 {
-		c.guard.emit(connection.Event{Kind: connection.EventDropped, At: time.Now(), Server: c.name(), Dropped: dropped, Err: why})
-	}
-	return kept
-}
 
 // withoutUnsupported removes the messages that a server does not accept. why is the reason for the last of them.
 func withoutUnsupported(messages []byte, info search.Info) (kept []byte, dropped connection.Tally, why error) {

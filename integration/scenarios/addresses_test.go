@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+
 	"vigil/connection"
 	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
@@ -149,6 +151,26 @@ func TestAddressChanges(t *testing.T) {
 				old, replaced = replaced, address(t)
 			}
 		})
+	}
+}
+
+// A name has moved, and its old server still answers. The DNS server needs longer than a reconnect would.
+func TestNameMovesAwayFromAWorkingServer(t *testing.T) {
+	t.Parallel()
+	testenv.NeedAll(t) // the client uses a DNS result for some time
+	port, old, next := freePort(t), address(t), address(t)
+	oldServer := natsServer(t, netip.AddrPortFrom(old, port), func(*server.Options) {})
+	nextServer := natsServer(t, netip.AddrPortFrom(next, port), func(*server.Options) {})
+	name := names.name(t, label(t), old)
+	_, events := connectSubscriber(t, at(name, port), subscriber.Config{})
+	time.Sleep(2 * time.Second) // the age from which the client looks a name up again
+	time.AfterFunc(200*time.Millisecond, names.hold(t, name, next))
+	for _, c := range testenv.MustGet[*server.Connz](t)(oldServer.Connz(nil)).Conns {
+		testenv.Must(t, oldServer.DisconnectClientByID(c.Cid))
+	}
+	events.Next(t, connection.EventResumed)
+	if nextServer.NumClients() == 0 {
+		t.Error("the client has returned to the old address")
 	}
 }
 

@@ -164,7 +164,7 @@ func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Lock()
 	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && c.core.cfg.KeepUnconfirmed == 0
 	c.core.mu.Unlock()
-	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
+	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss))
 }
 
 func (c *conn) end(loss *connection.Loss, halfClose bool) {
@@ -192,14 +192,13 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 
 // mustReset reports whether the end of c must discard the data in its socket. After Close, no newer message can overtake it.
 func (c *conn) mustReset(loss *connection.Loss) bool {
-	cause := cmp.Or(c.stale.Load(), loss).Cause
-	return c.out.isOwn.Load() && liveness.IsCutOff(cause) && c.core.ctx.Err() == nil
+	return c.out.isOwn.Load() && liveness.IsCutOff(cmp.Or(c.stale.Load(), loss)) && c.core.ctx.Err() == nil
 }
 
 // takeBack returns the messages that have never left the socket of c, which has ended. err is for Event.TakeBackErr.
 func (c *conn) takeBack() (messages []byte, err error) {
-	switch cause := cmp.Or(c.stale.Load(), c.loss).Cause; {
-	case liveness.MayBePaused(cause):
+	switch {
+	case liveness.MayBePaused(cmp.Or(c.stale.Load(), c.loss)):
 		return nil, takeback.ErrAcknowledged
 	case !c.out.isReset:
 		return nil, nil

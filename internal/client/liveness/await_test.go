@@ -2,7 +2,9 @@ package liveness
 
 import (
 	"net"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
@@ -33,4 +35,56 @@ func TestUnreadDataKeepsTheConnection(t *testing.T) {
 	if !IsRecovering(socket.Activity, loss, tcp, time.Now()) {
 		t.Error("the connection is closed, although data has arrived")
 	}
+}
+
+// After a cut, the PING waits behind an upload, so nothing arrives.
+func TestUploadKeepsTheConnection(t *testing.T) {
+	now := time.Now()
+	loss := &connection.Loss{Cause: connection.CauseHostGone, At: now.Add(-5 * time.Second)}
+	loss.Evidence.LastHeard = now
+	loss.TCP.Acked = 100
+	for name, tc := range map[string]struct {
+		tcp  connection.TCPEvidence
+		want bool
+	}{
+		"data is in flight":        {connection.TCPEvidence{Acked: 200, Unacked: 1}, true},
+		"data is only unsent":      {connection.TCPEvidence{Acked: 200, Unsent: 1}, true},
+		"no progress since a loss": {connection.TCPEvidence{Acked: 100, Unacked: 1}, false},
+		"the upload has ended":     {connection.TCPEvidence{Acked: 200}, false},
+		"a paused server is full":  {connection.TCPEvidence{Acked: 200, Unsent: 1, ZeroWindow: true}, false},
+		"the network is cut again": {connection.TCPEvidence{Acked: 200, Unacked: 1, SinceAck: maxAckGap}, false},
+	} {
+		tc.tcp.Known = true
+		tc.tcp.SinceData = time.Minute
+		if got := IsRecovering(NewActivity(now), loss, tc.tcp, now); got != tc.want {
+			t.Errorf("%s: IsRecovering is %v", name, got)
+		}
+	}
+}
+
+// Without TCP_INFO, data that was in the socket at the loss is no sign of life, however late it is read.
+func TestOldDataIsNoSignOfLife(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		defer client.Close()
+		socket := &Socket{Conn: client, Activity: NewActivity(time.Now())}
+		loss := &connection.Loss{Cause: connection.CauseStale, At: time.Now()}
+		loss.Evidence.LastHeard = loss.At
+		var isAlive atomic.Bool
+		w := &Watcher{Transport: client, Activity: socket.Activity}
+		go func() { isAlive.Store(w.AwaitRecovery(loss, t.Context().Done(), nil)) }()
+		go func() {
+			_, _ = server.Write([]byte("old"))
+			time.Sleep(time.Second)
+			_, _ = server.Write([]byte("new"))
+		}()
+		time.Sleep(time.Minute)
+		for _, want := range []bool{false, true} {
+			testenv.MustGet[int](t)(socket.Read(make([]byte, 3)))
+			synctest.Wait()
+			if isAlive.Load() != want {
+				t.Fatalf("alive: %v, want %v", !want, want)
+			}
+		}
+	})
 }

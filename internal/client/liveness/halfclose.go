@@ -14,8 +14,9 @@ const maxHalfClosed = 2 * time.Minute
 
 // MayBePaused reports whether the kernel of a stale connection's server still acknowledged data. That server may still read
 // the connection later.
-func MayBePaused(cause connection.Cause) bool {
-	return cause == connection.CauseFrozen || cause == connection.CauseNotReading
+func MayBePaused(loss *connection.Loss) bool {
+	hasJustClosedWindow := loss.Cause == connection.CauseStale && loss.TCP.ZeroWindow // TCP has not probed it yet
+	return loss.Cause == connection.CauseFrozen || loss.Cause == connection.CauseNotReading || hasJustClosedWindow
 }
 
 // HalfClose closes the socket below nc for its users: their Read and Write fail. The server sees only the end of its

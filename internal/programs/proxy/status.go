@@ -257,7 +257,7 @@ func (st *status) resume(s *session) {
 		g.include(c.server, s.interest())
 		e := g.resumed(c.server, c.since)
 		e.Unconfirmed = g.server.evidence().unconfirmed
-		if e.Unconfirmed.Messages > 0 && liveness.IsCutOff(g.loss.Cause) {
+		if e.Unconfirmed.Messages > 0 && liveness.IsCutOff(g.loss) {
 			e.TakeBackErr = errNoCopy
 		}
 		s.withSubs(func(subs *subscriptions) { e.Err = subs.refusal })

@@ -123,9 +123,9 @@ func (s *session) leaveServer(loss *connection.Loss) {
 	}
 	s.end(loss)
 	switch {
-	case liveness.MayBePaused(loss.Cause):
+	case liveness.MayBePaused(loss):
 		s.server.spool.leave(&s.proxy.spools)
-	case liveness.IsCutOff(loss.Cause):
+	case liveness.IsCutOff(loss):
 		repeat := liveness.Reset(s.server.Conn)
 		s.proxy.tasks.Go(func() { repeat(s.proxy.shutdown.begun) })
 	default:

@@ -1,9 +1,8 @@
-//go:build unix
-
 package guard_test
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -83,7 +82,8 @@ func TestPausedServerReadsLater(t *testing.T) {
 	})
 }
 
-// The server answers the guard's PINGs after Close. That must not cause a reset.
+// The server answers the guard's PINGs after Close. That must not cause a reset. The process may end after Close, so Close
+// waits for the server.
 func TestCloseSendsHeldMessages(t *testing.T) {
 	t.Parallel()
 	url, paused := startPausingServer(t, nil)
@@ -92,9 +92,20 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	defer c.Close()
 	r.awaitNow(connection.EventLost)
 	publish(t, nc, 1, 500)
-	nc.Close()
-	for range 100 {
-		testenv.MustGet[int](t)(fmt.Fprint(c, "PONG\r\n"))
-	}
+	began, closed := time.Now(), make(chan struct{})
+	go func() {
+		defer close(closed)
+		nc.Close()
+	}()
 	expectPublished(t, c, 500)
+	testenv.MustGet[int](t)(c.Write(bytes.Repeat([]byte("PONG\r\n"), 1<<21))) // more than the kernel buffers, so a reset would end it
+	select {
+	case <-closed:
+		if waited := time.Since(began); waited < 5*time.Second {
+			t.Errorf("Close has returned after %v, before the server has closed its side", waited)
+		}
+	default:
+	}
+	c.Close()
+	testenv.Await(t, "the end of Close", closed)
 }
