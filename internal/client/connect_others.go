@@ -3,7 +3,6 @@ package client
 import (
 	"crypto/tls"
 	"net/url"
-	"slices"
 	"strings"
 )
 
@@ -36,11 +35,4 @@ func (cl *Client) OtherServers() (others []OtherServer) {
 		others = append(others, other)
 	}
 	return others
-}
-
-// Announced returns the trusted addresses that the server in use announces for its cluster, including its own.
-func (cl *Client) Announced() []string {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return slices.Clone(cl.dialer.servers.announced)
 }

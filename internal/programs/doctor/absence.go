@@ -16,24 +16,11 @@ import (
 type Gap struct {
 	What   string // completes "the doctor could not see …"
 	Remedy string
-	kind   gapKind
 }
 
-// gapKind determines which evidence shows that a gap hides no loss.
-type gapKind int
-
-const (
-	gapOpen     gapKind = iota // there is no such evidence
-	gapAccounts                // accounts above maxAccounts in which the messages are not published
-	gapPeers                   // servers of the cluster that are not in --monitor
-	gapStreams                 // the streams of the user's account
-)
-
 // addGap records a gap, and lists it in Unseen.
-func (s *Snapshot) addGap(what, remedy string) { s.addGapOf(gapOpen, what, remedy) }
-
-func (s *Snapshot) addGapOf(kind gapKind, what, remedy string) {
-	s.Gaps = append(s.Gaps, Gap{What: what, Remedy: remedy, kind: kind})
+func (s *Snapshot) addGap(what, remedy string) {
+	s.Gaps = append(s.Gaps, Gap{What: what, Remedy: remedy})
 	s.Unseen = append(s.Unseen, what+"; "+remedy)
 }
 

@@ -92,11 +92,10 @@ func briefly(ctx context.Context, f func(context.Context)) {
 // answer is a server's answer to a monitoring request over NATS.
 type answer struct {
 	Server struct {
-		ID        string `json:"id"`
-		Name      string `json:"name"`
-		Cluster   string `json:"cluster"`
-		Software  string `json:"software"` // "" for nats-server
-		JetStream bool   `json:"jetstream"`
+		ID       string `json:"id"`
+		Name     string `json:"name"`
+		Cluster  string `json:"cluster"`
+		Software string `json:"software"` // "" for nats-server
 	} `json:"server"`
 	Data  json.RawMessage `json:"data"`
 	Error *apiError       `json:"error"`
@@ -226,7 +225,6 @@ func (s *Snapshot) queryOwnAccount(ctx context.Context, ask Ask) {
 			s.addGap(fmt.Sprintf("all clients of %s (%v)", shortServerName(first.Server.Name), err), tryAgain)
 		}
 		server.ID, server.Name, server.Vigil = first.Server.ID, first.Server.Name, first.Server.Software == vigilSoftware
-		server.lacksJetStream = !first.Server.JetStream
 		server.config.Name = first.Server.Cluster
 		s.InCluster = s.InCluster || first.Server.Cluster != ""
 		s.add(server)

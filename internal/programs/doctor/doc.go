@@ -12,13 +12,13 @@
 //
 // "There are no subscribers" is true only if the doctor has seen every place that the messages reach. Each
 // query that fails or is incomplete records a [Gap]. With a gap, the result is [Unknown] and not [Critical].
-// A gap also prevents OK, unless other evidence shows that it hides no receiver (diagnose.go).
+// If the doctor has found a receiver and no fault, the result is OK, and the gaps are only in [Report.Unseen].
 //
 // A missing server is not a gap: its subscribers are either gone or cut off, and both are faults. The doctor follows the imports
 // and mappings of up to 256 accounts, and the mirrors and sources within an account.
 //
 // A user outside the system account sees neither these rules nor the routes. The command requests a [Trace] for such a
-// user, and waits a third of its timeout for slow servers if a receiver or a server is missing (unlisted.go, leafs.go).
+// user, and waits a third of its timeout for slow servers if a receiver is missing.
 // An older server would deliver the traced message, so the first one goes to the doctor's own inbox. If there is a receiver,
 // the command also traces at the other servers. A mapped subject gets up to 256 traces.
 //

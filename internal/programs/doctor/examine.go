@@ -50,6 +50,7 @@ func examine(subject, account string, current, previous *Snapshot) *diagnosis {
 	d.checkSimilar()
 	d.checkStreams()
 	d.checkStreamReach()
+	d.checkUnqueriedHubs()
 	d.checkShares()
 	d.checkTraces()
 	d.checkAbsence()

@@ -48,44 +48,27 @@ func (s *Snapshot) isBeyondLeaf(t Trace) bool {
 	return s.server(t.serverID) == nil && slices.ContainsFunc(s.unqueriedLeafs(), func(e leafEnd) bool { return e.mayLeadTo(t) })
 }
 
-// unprovenLeafs returns the unqueried leaf connections that messages must cross to reach a receiver, unless the other
-// server has a trace.
-func (d *diagnosis) unprovenLeafs() (ends []leafEnd) {
-	s := d.current
-	reach := make(map[string]*diagnosis) // by account: the targets of the messages that arrive in it
-	for _, e := range s.unqueriedLeafs() {
-		isTraced := slices.ContainsFunc(s.Tracing.Traces, func(t Trace) bool { return s.server(t.serverID) == nil && e.mayLeadTo(t) })
-		if isTraced || d.account != "" && d.account != e.account {
-			continue
-		}
-		if reach[e.account] == nil {
-			reach[e.account] = &diagnosis{subject: d.subject, account: e.account, current: s}
-			reach[e.account].findTargets()
-		}
-		needsLeaf := func(in interest) bool {
-			isAtOtherEnd := in.via.at != nil && in.via.name == e.name
-			return !in.isRelay && !isAtOtherEnd && reach[e.account].arrivesAs(in.account, in.pattern) != ""
-		}
-		if slices.ContainsFunc(d.interests, needsLeaf) {
-			ends = append(ends, e)
-		}
-	}
-	return ends
-}
-
-// checkUnqueriedLeafs reports the unprovenLeafs, for the system account and the monitoring.
-func (d *diagnosis) checkUnqueriedLeafs() {
-	ends := d.unprovenLeafs()
-	for _, e := range ends {
-		if e.isSpoke && e.at.deniesImport(d.subject) {
+// checkUnqueriedHubs reports the unqueried hubs whose messages a leaf node refuses, although it has a receiver.
+func (d *diagnosis) checkUnqueriedHubs() {
+	for _, e := range d.current.unqueriedLeafs() {
+		if e.isSpoke && e.at.deniesImport(d.subject) && d.hasReceiverFor(e) {
 			d.addOnce(Finding{Level: Unknown, Kind: kindRoute, Remedy: "if the publisher uses the hub, change that setting",
 				Text: fmt.Sprintf("messages published at %s may not reach %s: a remote has the subject in deny_imports", e.label(), e.at.label())})
 		}
 	}
-	if len(ends) > 0 {
-		d.add(Finding{Level: Unknown, Kind: kindRoute, Remedy: monitorBothEnds,
-			Text: "permissions of a leaf connection may stop messages published at " + listNames(leafLabels(ends)) + ", which the doctor has not queried"})
+}
+
+// hasReceiverFor reports whether this side of a leaf connection has a receiver for the messages from the other side.
+func (d *diagnosis) hasReceiverFor(e leafEnd) bool {
+	if d.account != "" && d.account != e.account {
+		return false
 	}
+	arriving := diagnosis{subject: d.subject, account: e.account, current: d.current}
+	arriving.findTargets()
+	return slices.ContainsFunc(d.interests, func(in interest) bool {
+		isAtOtherEnd := in.via.at != nil && in.via.name == e.name
+		return !in.isRelay && !isAtOtherEnd && arriving.arrivesAs(in.account, in.pattern) != ""
+	})
 }
 
 // leafLabels returns the labels, sorted and without repeats.

@@ -57,7 +57,7 @@ func QueryMonitoring(ctx context.Context, client *http.Client, urls []string) (*
 		snapshot.addUnreachable(err)
 	}
 	if len(unseen) > len(failures) {
-		snapshot.addGapOf(gapPeers, fmt.Sprintf("%s of the cluster: %s", units.Count(len(unseen), "other server"), strings.Join(unseen, ", ")), seeAllServers)
+		snapshot.addGap(fmt.Sprintf("%s of the cluster: %s", units.Count(len(unseen), "other server"), strings.Join(unseen, ", ")), seeAllServers)
 	}
 	snapshot.addUnseenClusters()
 	return snapshot, nil
@@ -167,24 +167,6 @@ func (s *Snapshot) unseenPeers() (names []string) {
 		}
 	}
 	return names
-}
-
-// QueryUnseenPeers adds the subscriptions of the servers that are not in --monitor, as their routes show them. These lists
-// can be long, so it requests them only if there are such servers.
-func (s *Snapshot) QueryUnseenPeers(ctx context.Context) {
-	if !slices.ContainsFunc(s.Gaps, func(gap Gap) bool { return gap.kind == gapPeers }) {
-		return
-	}
-	for i := range s.Servers {
-		server := &s.Servers[i]
-		var routez struct {
-			Routes []Peer `json:"routes"`
-		}
-		// After an error, the peers have fewer Subjects than NumSubs.
-		if _, err := server.query(ctx, request{"routez", map[string]any{"subscriptions": true}}, &routez); err == nil {
-			server.Peers = routez.Routes
-		}
-	}
 }
 
 // addUnseenClusters records a gap if a gateway leads to a cluster of which the snapshot has no server.

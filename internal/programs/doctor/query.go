@@ -198,7 +198,7 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 	queries.Wait()
 	s.Accounts = make(map[string]Account)
 	var unanswered []string
-	skipped, skippedKind := 0, gapAccounts
+	skipped := 0
 	for i, name := range names {
 		isComplete := true
 		for _, server := range servers[name] {
@@ -213,8 +213,6 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 		case isComplete, account != "" && !matters(name):
 		case i < maxAccounts:
 			unanswered = append(unanswered, printable(name))
-		case account == "" && inUse[name]: // it may have the publisher
-			skipped, skippedKind = skipped+1, gapOpen
 		default:
 			skipped++
 		}
@@ -223,7 +221,7 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 		s.addGap("the imports and mappings of "+listNames(unanswered)+" (a server has not answered)", tryAgain)
 	}
 	if skipped > 0 {
-		s.addGapOf(skippedKind, "the imports and mappings of "+units.Count(skipped, "account"), "pass the account in which the messages are published: --account NAME")
+		s.addGap("the imports and mappings of "+units.Count(skipped, "account"), "pass the account in which the messages are published: --account NAME")
 	}
 	if account != "" && servers[account] == nil {
 		s.addGap("account "+printable(account)+", which the servers do not list", "check the name; for an account with a JWT, pass its public key")

@@ -102,8 +102,8 @@ func (d *diagnosis) checkTraces() {
 			d.checkDeadEnd(t)
 		}
 		d.checkTracedRoutes(t)
-		if unseen := t.imported + "; " + seeAllAccounts; t.imported != "" && !slices.Contains(d.report.Unseen, unseen) {
-			d.report.Unseen = append(d.report.Unseen, unseen)
+		if t.imported != "" {
+			d.addUnseen(t.imported, seeAllAccounts)
 		}
 	}
 }

@@ -229,7 +229,7 @@ func FuzzRename(f *testing.F) {
 	})
 }
 
-// A subscriber gives OK only if the server has answered every request.
+// With a subscriber, an unanswered request is only a line under "not seen".
 func TestUnansweredQuestionsWithSubscriber(t *testing.T) {
 	const answer = `{"server":{"id":"N"},"data":{"server_id":"N","leafnodes":1,"gateway":{"name":"A"},"accounts":["$G"],"account_detail":{}}}`
 	const clients = `{"server":{"id":"N"},"data":{"server_id":"N","connections":[{"cid":1,"subscriptions_list_detail":[{"subject":"orders"}]}]}}`
@@ -247,11 +247,9 @@ func TestUnansweredQuestionsWithSubscriber(t *testing.T) {
 				return [][]byte{[]byte(answer)}, nil
 			}, "")
 			s.QueryAccounts(t.Context(), "")
-			want := Unknown
-			if failing == "nothing" {
-				want = Note
-			}
-			if r := Diagnose("orders", "", s, nil); r.Status != want || len(r.Subscribers) != 1 {
+			r := Diagnose("orders", "", s, nil)
+			hasGap := len(s.Gaps) > 0 && strings.Contains(r.Text(), "not seen: "+s.Gaps[0].What)
+			if r.Status != Note || len(r.Subscribers) != 1 || hasGap != (failing != "nothing") {
 				t.Errorf("%s fails with %v:\n%s", failing, err, r.Text())
 			}
 		}

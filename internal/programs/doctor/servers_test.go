@@ -110,24 +110,3 @@ func FuzzSplitAddress(f *testing.F) {
 		}
 	})
 }
-
-func TestMinServers(t *testing.T) {
-	for addresses, want := range map[string]int{"": 0, "10.0.0.1:4222 172.17.0.1:4222 [fd00::1]:4222": 1, "10.0.0.1:4222 10.0.0.1:4223": 2, "n1:4222 n2:4222 10.0.0.1:4222": 3} {
-		if n := minServers(strings.Fields(addresses)); n != want {
-			t.Errorf("%s: %d servers, want %d", addresses, n, want)
-		}
-	}
-}
-
-func TestFailedAddressMayBeAnotherServer(t *testing.T) {
-	announced := []string{"192.0.2.1:4222", "192.0.2.2:4222", "192.0.2.3:4222"}
-	for failed, want := range map[string]bool{"": false, "given:4222": false, announced[2]: true} {
-		s := Snapshot{OwnAccountOnly: true, InCluster: true, Tracing: Tracing{
-			Announced: announced, Failures: []TraceFailure{{Address: failed}},
-			Traces: []Trace{{serverID: "1", cluster: "c"}, {serverID: "2", cluster: "c"}},
-		}}
-		if got := s.lacksPeer(); got != want {
-			t.Errorf("%q has failed; a server may be hidden: %v", failed, got)
-		}
-	}
-}

@@ -61,7 +61,6 @@ type Server struct {
 	Refused  *uint64 `json:"-"`
 	DiskFree *int64  `json:"-"`
 
-	lacksJetStream bool // false if unknown
 	answeredJSZ    bool
 	answeredRoutez bool
 	config         clusterConfig
@@ -127,9 +126,6 @@ type Peer struct {
 	InMsgs       int64 `json:"in_msgs"` // from the peer
 	OutMsgs      int64 `json:"out_msgs"`
 	RouteRules         // of the peer
-	// NumSubs counts the peer's subscriptions on this route. Subjects has them only after QueryUnseenPeers.
-	NumSubs  int      `json:"subscriptions"`
-	Subjects []string `json:"subscriptions_list"`
 }
 
 // Leaf is a connection to a leaf node, or from a leaf node to its hub.

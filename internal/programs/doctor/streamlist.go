@@ -22,7 +22,7 @@ func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
 	streams, err := ownStreams(ctx, ask, subject, s.Account)
 	s.Servers[0].Streams = streams // the choice of server does not matter: checkStreams reads the streams of all servers
 	if err != nil {
-		s.addGapOf(gapStreams, fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
+		s.addGap(fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
 	}
 }
 

@@ -24,7 +24,6 @@ type Trace struct {
 	queues        []string // groups with a member at this server that would get it
 	denied        []uint64 // clients whose permissions deny it
 	leavesCluster bool     // a gateway or leaf connection would get it
-	isStored      bool     // a stream at this server would get it
 	imported      string   // one of the Receivers that is in another account, or ""
 }
 
@@ -59,8 +58,6 @@ type Tracing struct {
 	Traces []Trace
 	// Failures has the reasons why servers have no trace.
 	Failures []TraceFailure
-	// Announced has the addresses that the doctor's own server announces for its cluster.
-	Announced []string
 }
 
 // Kinds of connections in a trace.
@@ -114,7 +111,6 @@ func ParseTrace(data []byte) (*Trace, error) {
 			t.imported = receiver
 		case e.Type == "js":
 			receiver = "stream " + printable(e.Stream) + ", which stores the messages"
-			t.isStored = true
 		case strings.Contains(e.Error, "denies"), strings.Contains(e.Error, "denied"):
 			t.denied = append(t.denied, e.CID)
 			continue

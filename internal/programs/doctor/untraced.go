@@ -10,7 +10,7 @@ import (
 )
 
 // An ordinary user cannot read the permissions of routes and leaf connections. Only a trace at a server shows that its
-// messages pass. This file collects the traces, and reports the servers that need one, and have none.
+// messages pass. This file collects the traces, and lists the servers that need one, and have none.
 
 var traceRemedies = [...]string{
 	TraceWildcard:       "pass a subject without wildcards",
@@ -23,7 +23,10 @@ var traceRemedies = [...]string{
 	traceNoAddress:      "pass the URL of each server, not of a load balancer: --server URL,URL",
 }
 
-// ServersToTrace returns the IDs of the servers without whose trace the result cannot be OK.
+// MayHavePeers reports whether an ordinary user's snapshot has a sign of a second server.
+func (s *Snapshot) MayHavePeers() bool { return s.InCluster || len(s.Servers) > 1 || s.hasLeafs() }
+
+// ServersToTrace returns the IDs of the untraced servers whose messages need a route or leaf connection.
 func (s *Snapshot) ServersToTrace(subject, account string) (ids []string) {
 	for _, server := range examine(subject, account, s, nil).untraced() {
 		ids = append(ids, server.ID)
@@ -69,11 +72,10 @@ func (in interest) needsPermission(from *Server, hasLeafs bool) bool {
 	return from.ID != in.server.ID && !in.isRelay && !hasLocalMember && !usesGateway
 }
 
-// checkUntraced reports the untraced servers. A failed address does not show its server's name, so the finding has
+// noteUntraced lists the untraced servers. A failed address does not show its server's name, so the line has
 // one reason for each cause.
-func (d *diagnosis) checkUntraced() {
-	var reasons, remedies []string
-	names := d.unlisted()
+func (d *diagnosis) noteUntraced() {
+	var names, reasons, remedies []string
 	for _, server := range d.untraced() {
 		names = append(names, server.label())
 	}
@@ -100,9 +102,8 @@ func (d *diagnosis) checkUntraced() {
 	if len(remedies) > 0 {
 		remedy = strings.Join(remedies, "; ") + "; or " + remedy
 	}
-	d.add(Finding{Level: Unknown, Kind: kindRoute, Remedy: remedy,
-		Text: fmt.Sprintf("permissions between the servers may stop messages published at %s; the doctor could not trace one: %s",
-			listNames(names), strings.Join(reasons, "; "))})
+	what := fmt.Sprintf("whether permissions between the servers stop messages published at %s (no trace: %s)", listNames(names), strings.Join(reasons, "; "))
+	d.addUnseen(what, remedy)
 }
 
 // AddTraces adds the traces of one server, without repeats. The first call must be for the doctor's own server.

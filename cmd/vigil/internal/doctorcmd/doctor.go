@@ -57,11 +57,11 @@ Which clients the command sees depends on how you run it:
                                    URLs; the command connects as a client only if you
                                    also name a server or a user
 
-The last lines of the report list what the command could not see. The result is
-UNKNOWN if a request gets no answer, or if an unseen server may have a subscriber.
+The last lines of the report list what the command could not see. If it has found a
+receiver and no fault, the result is still OK. Without a receiver, it is UNKNOWN.
 
 An ordinary user cannot read the permissions of routes. So the command logs in at each
-server, and traces a message. The result is UNKNOWN if a necessary trace is missing.
+server, and traces a message. The last lines also list the servers without a trace.
 Traces need nats-server 2.11, a SUBJECT without wildcards, and permission to publish
 to SUBJECT and to the inboxes. Pass the URLs of leaf nodes and hubs, too.
 

@@ -90,11 +90,10 @@ func (src *sources) traceAtHome(ctx context.Context, snapshot *doctor.Snapshot) 
 // traceAtPeers adds the traces of the other servers, and the reasons for the missing ones.
 func (src *sources) traceAtPeers(ctx context.Context, snapshot *doctor.Snapshot) {
 	canTrace := len(snapshot.Tracing.Traces) > 0 && len(snapshot.Tracing.Failures) == 0
-	if !canTrace || !snapshot.MayHavePeers() || snapshot.LacksReceiver(src.subject, src.flags.account) { // without a receiver, no trace leads to OK
+	if !canTrace || !snapshot.MayHavePeers() || snapshot.LacksReceiver(src.subject, src.flags.account) { // these traces only check the way to a receiver
 		return
 	}
 	home := src.tracing.home.tracer.client
-	snapshot.Tracing.Announced = home.Announced()
 	servers := home.OtherServers() // it decides which servers get the credentials, and whether they need TLS
 	if len(servers) > maxPeers {
 		snapshot.Tracing.Failures = append(snapshot.Tracing.Failures, doctor.TraceFailure{Cause: doctor.TraceTooManyServers,
@@ -104,7 +103,7 @@ func (src *sources) traceAtPeers(ctx context.Context, snapshot *doctor.Snapshot)
 	src.tracing.setOthers(servers)
 	needed := snapshot.ServersToTrace(src.subject, src.flags.account)
 	lacksTrace := func() bool {
-		return slices.ContainsFunc(needed, func(id string) bool { return !snapshot.IsTraced(id) }) || snapshot.LacksServer(src.subject, src.flags.account)
+		return slices.ContainsFunc(needed, func(id string) bool { return !snapshot.IsTraced(id) })
 	}
 	src.traceAt(ctx, snapshot, (*peer).isDue, lacksTrace)
 	if lacksTrace() {

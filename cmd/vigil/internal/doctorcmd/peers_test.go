@@ -30,7 +30,10 @@ func expectOnce(t *testing.T, next func() doctor.Report, ready string, status do
 	return r
 }
 
-const bothAnswer = "2 servers answered"
+const (
+	bothAnswer = "2 servers answered"
+	noTrace    = "not seen: whether permissions between the servers stop messages"
+)
 
 // expectOfPair checks the first report for which both servers have listed their clients in time.
 func expectOfPair(t *testing.T, next func() doctor.Report, status doctor.Level, want string) {
@@ -92,9 +95,9 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 			testenv.Must(t, err)
 			testenv.Eventually(t, "n1 has the subscription", func() bool { return account.SubscriptionInterest("jobs") })
 
-			status, want := ok, ""
+			want := ""
 			if tc.logins == 0 {
-				status, want = unknown, "pass a URL of each server that works"
+				want = "pass a URL of each server that works"
 			}
 			// n1 cannot count the attempts: on a busy machine, one attempt dials several times.
 			var attempts atomic.Int64
@@ -108,7 +111,7 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 			}
 			next, reports := watchSources(t, src), int64(0)
 			for range 2 {
-				expectOfPair(t, func() doctor.Report { reports++; return next() }, status, want)
+				expectOfPair(t, func() doctor.Report { reports++; return next() }, ok, want)
 			}
 			list, err := n1.Connz(&server.ConnzOptions{State: server.ConnAll})
 			testenv.Must(t, err)
@@ -141,7 +144,7 @@ func TestDoctorUntracedServer(t *testing.T) {
 	expect(t, "jobs.near", as("sys", n2), ok, "")
 	expect(t, "jobs.*", monitor(n1, n2), ok, "")
 	if !natsserver.AtLeast("2.11") {
-		expectOfPair(t, watch(t, "jobs.near", as("app", n2)), unknown, "update the servers")
+		expectOfPair(t, watch(t, "jobs.near", as("app", n2)), ok, "update the servers")
 		return
 	}
 	both, many := " -s "+n1.ClientURL(), ""
@@ -153,20 +156,23 @@ func TestDoctorUntracedServer(t *testing.T) {
 		status         doctor.Level
 		want           string
 	}{
-		"no address":      {"jobs.near", as("app", n2), unknown, "published at n1; the doctor could not trace one: no known address"},
+		"no address":      {"jobs.near", as("app", n2), ok, "published at n1 (no trace: no known address"},
 		"both addresses":  {"jobs.near", as("app", n2) + both, ok, ""},
 		"no route needed": {"far", as("app", n2), ok, ""},
 		"local members":   {"group", as("app", n2), ok, ""},
-		"wildcard":        {"jobs.*", as("app", n2) + both, unknown, "pass a subject without wildcards"},
-		"subject denied":  {"jobs.near", as("reader", n2) + both, unknown, "may not publish to jobs.near"},
-		"inbox denied":    {"jobs.near", as("writer", n2) + both, unknown, "to its own inboxes"},
-		"login refused":   {"jobs.near", as("local", n2) + both, unknown, "a login that each server accepts"},
-		"many addresses":  {"jobs.near", as("app", n2) + many, unknown, "only 16 of the"},
+		"wildcard":        {"jobs.*", as("app", n2) + both, ok, "pass a subject without wildcards"},
+		"subject denied":  {"jobs.near", as("reader", n2) + both, ok, "may not publish to jobs.near"},
+		"inbox denied":    {"jobs.near", as("writer", n2) + both, ok, "to its own inboxes"},
+		"login refused":   {"jobs.near", as("local", n2) + both, ok, "a login that each server accepts"},
+		"many addresses":  {"jobs.near", as("app", n2) + many, ok, "only 16 of the"},
 		"with a warning":  {"far", as("writer", n2), warning, "far: user writer has no permission to publish"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			expectOnce(t, watch(t, tc.subject, tc.flags), bothAnswer, tc.status, tc.want)
+			r := expectOnce(t, watch(t, tc.subject, tc.flags), bothAnswer, tc.status, tc.want)
+			if tc.want == "" && strings.Contains(r.Text(), noTrace) {
+				t.Errorf("a trace is missing:\n%s", r.Text())
+			}
 		})
 	}
 }
@@ -184,10 +190,13 @@ func TestDoctorWaitsForPeer(t *testing.T) {
 	awaitInterest(t, n1, n2, nc)
 	next := watch(t, "jobs", as("app", n2)+" --within relaxed")
 	link.isSilent.Store(true)
-	expectOfPair(t, next, unknown, link.Addr().String())
+	expectOfPair(t, next, ok, "not seen: traces at "+link.Addr().String())
 	link.isSilent.Store(false)
 	link.delay.Store(int64(300 * time.Millisecond)) // a login and its traces cross the link at least 11 times
-	expectOfPair(t, next, ok, "")
+	r := expectOnce(t, next, bothAnswer, ok, "")
+	if strings.Contains(r.Text(), noTrace) {
+		t.Errorf("a trace is missing:\n%s", r.Text())
+	}
 }
 
 // The permissions also stop the doctor's requests, so n1 is in no list.

@@ -31,12 +31,12 @@ func TestDoctorReceiverOnBothSides(t *testing.T) {
 	testenv.Eventually(t, "the guard is at both servers", func() bool { r := next(); return strings.Contains(r.Text(), "n1+n2") })
 	awaitInterest(t, n1, n2, far)
 	awaitInterest(t, n2, n1, near)
-	expect(t, "guarded", monitor(n2), unknown, "billing  ") // the second connection has the program's name
+	expect(t, "guarded", monitor(n2), ok, "billing  ") // the second connection has the program's name
 	expect(t, "guarded", as("sys", n1), ok, "there is a subscriber")
 	if next := watch(t, "guarded", as("app", n1)); natsserver.AtLeast("2.11") {
 		expectOfPair(t, next, ok, "there is a subscriber")
 	} else {
-		expectOfPair(t, next, unknown, "older than nats-server 2.11")
+		expectOfPair(t, next, ok, "older than nats-server 2.11")
 	}
 	expect(t, "jobs", monitor(n1, n2), ok, "2 subscribers")
 
@@ -67,7 +67,7 @@ func TestDoctorCountsNoLeafConnections(t *testing.T) {
 	expect(t, "jobs", monitor(hub, west), ok, "there is a subscriber")
 	const allAnswer = "3 servers answered"
 	everywhere := as("app", hub) + " -s " + east.ClientURL() + " -s " + west.ClientURL()
-	expectOnce(t, watch(t, "jobs", as("app", hub)), allAnswer, unknown, "published at west; the doctor could not trace one: no known address")
+	expectOnce(t, watch(t, "jobs", as("app", hub)), allAnswer, ok, "published at west (no trace: no known address")
 	expectOnce(t, watch(t, "jobs", everywhere), allAnswer, ok, "there is a subscriber")
 
 	// A trace to one leaf node is no proof for another one.
@@ -146,7 +146,7 @@ func TestDoctorRefusedJSZ(t *testing.T) {
 	expect(t, "s1", timeout+" --within lesson -s "+b.URL(), warning, "the stream s1 has no consumer")
 }
 
-// The report names the places that the user cannot see. Only a traced stream prevents OK.
+// The report names the places that the user cannot see.
 func TestDoctorHiddenReceivers(t *testing.T) {
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
@@ -165,7 +165,7 @@ func TestDoctorHiddenReceivers(t *testing.T) {
 	subscribe(t, login(t, s, "other"), "news")
 	expect(t, "plain", as("core", s), ok, "not seen: the streams")
 	expect(t, "plain", as("narrow", s), ok, "not seen: the streams") // it cannot trace
-	expect(t, "stored", as("core", s), unknown, "could not see the streams")
+	expect(t, "stored", as("core", s), ok, "not seen: the streams")
 	expect(t, "stored", as("app", s), ok, "")
 	expect(t, "news", as("app", s), ok, "not seen: the subscribers in account OTHER")
 	expect(t, "news", monitor(s), ok, "2 subscribers")

@@ -220,7 +220,7 @@ func (src *sources) queryMonitoring(ctx context.Context) (snapshot *doctor.Snaps
 	return snapshot, nil
 }
 
-// queryNATS takes a snapshot with NATS requests. If a receiver or a server seems to be missing, it waits longer for the
+// queryNATS takes a snapshot with NATS requests. If a receiver seems to be missing, it waits longer for the
 // other servers, once for each report.
 func (src *sources) queryNATS(ctx context.Context) *doctor.Snapshot {
 	quick := src.queryAndTrace(ctx)
@@ -235,7 +235,7 @@ func (src *sources) queryNATS(ctx context.Context) *doctor.Snapshot {
 
 func (src *sources) mayLackSlowServer(s *doctor.Snapshot) bool {
 	mayHaveFarReceiver := s.OwnAccountOnly && s.InCluster && !s.TracesEndNowhere()
-	return mayHaveFarReceiver && s.LacksReceiver(src.subject, src.flags.account) || s.LacksServer(src.subject, src.flags.account)
+	return mayHaveFarReceiver && s.LacksReceiver(src.subject, src.flags.account)
 }
 
 // queryAndTrace queries the servers once. A user outside the system account cannot see all places that the messages
@@ -266,7 +266,6 @@ func (src *sources) addDetails(ctx context.Context, snapshot *doctor.Snapshot) {
 	}
 	src.step(ctx, func(ctx context.Context) {
 		snapshot.QueryAccounts(ctx, src.flags.account)
-		snapshot.QueryUnseenPeers(ctx)
 		if src.pub != nil {
 			snapshot.AskStreams(ctx, src.watchedAsk, src.subject)
 		}

@@ -3,6 +3,7 @@ package doctorcmd
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,7 +37,8 @@ func expectAll(t *testing.T, verdicts map[string]verdict) {
 
 const (
 	onlyPublic   = `permissions {import: ["public", "_INBOX.>"], export: ["public", "_INBOX.>"]}`
-	unlistedPeer = "a server of the cluster that has not answered"
+	unlistedPeer = "not seen: whether a server of the cluster is missing"
+	unseenLeaf   = "not seen: the clients and permissions at "
 )
 
 func TestDoctorUnannouncedPeer(t *testing.T) {
@@ -49,8 +51,8 @@ func TestDoctorUnannouncedPeer(t *testing.T) {
 	awaitInterest(t, n1, n2, nc)
 	both := as("app", n2) + " -s " + n1.ClientURL()
 	expectAll(t, map[string]verdict{
-		"one URL":  {"jobs.a", as("app", n2), unknown, unlistedPeer},
-		"wildcard": {"jobs.*", both, unknown, unlistedPeer},
+		"one URL":  {"jobs.a", as("app", n2), ok, unlistedPeer},
+		"wildcard": {"jobs.*", both, ok, unlistedPeer},
 		"stopped":  {"jobs.a", both, unknown, "published at n1 may not reach"},
 		"allowed":  {"public", both, ok, ""},
 	})
@@ -70,9 +72,9 @@ func TestDoctorUnreachablePeer(t *testing.T) {
 	awaitInterest(t, n2, n1, nc)
 	awaitInterest(t, n3, n1, nc)
 	next := watch(t, "jobs", as("app", n1))
-	expectOfPair(t, next, unknown, "not seen: traces at "+address)
+	expectOfPair(t, next, ok, "not seen: traces at "+address)
 	natsserver.Stop(n3)
-	testenv.Eventually(t, "the doctor forgets n3", func() bool { return next().Status == ok })
+	testenv.Eventually(t, "the doctor forgets n3", func() bool { r := next(); return !strings.Contains(r.Text(), address) })
 }
 
 // startLeaf starts a hub, and a leaf node that logs in there with these permissions.
@@ -98,14 +100,14 @@ func TestDoctorUnlistedLeaf(t *testing.T) {
 	}
 	fromHub, fromLeaf := as("app", hub)+" -s "+leaf.ClientURL(), as("app", leaf)+" -s "+hub.ClientURL()
 	expectAll(t, map[string]verdict{
-		"only the hub":   {"up", as("app", hub), unknown, "URL,URL; or pass each server to --monitor"},
-		"only the leaf":  {"down", as("app", leaf), unknown, "published at the hub of shop"},
+		"only the hub":   {"up", as("app", hub), ok, unseenLeaf + "shop"},
+		"only the leaf":  {"down", as("app", leaf), ok, unseenLeaf + "the hub of shop"},
 		"stopped up":     {"up", fromHub, unknown, "published at shop may not reach"},
 		"stopped down":   {"down", fromLeaf, unknown, "published at hub may not reach"},
 		"allowed up":     {"public.up", fromHub, ok, ""},
 		"allowed down":   {"public.down", fromLeaf, ok, ""},
-		"far subscriber": {"public.down", fromHub, ok, "not seen: the clients and permissions at shop"},
-		"system account": {"up", as("sys", hub), unknown, "published at shop"},
+		"far subscriber": {"public.down", fromHub, ok, unseenLeaf + "shop"},
+		"system account": {"up", as("sys", hub), ok, unseenLeaf + "shop"},
 		"other account":  {"audit", monitor(hub), ok, ""},
 		"both monitored": {"public.up", monitor(hub, leaf), ok, ""},
 	})
@@ -134,14 +136,24 @@ func TestDoctorLeafOfBrokers(t *testing.T) {
 	})
 	toHub, toLeaf := " -s "+hub.URL(), " -s "+leaf.URL()
 	expectAll(t, map[string]verdict{
-		"only the hub":   {"up", toHub, unknown, "may stop messages"},
-		"only the leaf":  {"down", toLeaf, unknown, "may stop messages"},
+		"only the hub":   {"up", toHub, ok, unseenLeaf},
+		"only the leaf":  {"down", toLeaf, ok, unseenLeaf},
 		"stopped up":     {"up", toHub + toLeaf, unknown, "may not reach"},
 		"stopped down":   {"down", toLeaf + toHub, unknown, "may not reach"},
 		"allowed up":     {"public.up", toHub + toLeaf, ok, ""},
 		"allowed down":   {"public.down", toLeaf + toHub, ok, ""},
 		"far subscriber": {"public.down", toHub + toLeaf, ok, ""},
 	})
+}
+
+// The Docker image of nats-server has a cluster block without routes.
+func TestDoctorSingleServerWithClusterBlock(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "n1", `cluster {name: c, listen: "127.0.0.1:-1"}`+accounts("", ""))
+	subscribe(t, login(t, s, "app"), "jobs.a")
+	expect(t, "jobs.a", as("app", s), ok, unlistedPeer)
+	expect(t, "jobs.*", as("app", s), ok, unlistedPeer)
+	expect(t, "other.*", as("app", s), unknown, "no subscriber to other.*")
 }
 
 // A leaf node reports a cluster name, but has no peer.

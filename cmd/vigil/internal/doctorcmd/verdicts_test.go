@@ -175,11 +175,7 @@ func TestDoctorRoutePermissions(t *testing.T) {
 				status, want = ok, "there is a subscriber"
 			}
 			expect(t, "jobs.a", monitor(n1, n2), status, want)
-			if strings.HasPrefix(tc.n1, "import") { // the route would not show a subscriber at n1
-				expect(t, "jobs.a", monitor(n2), unknown, "1 other server of the cluster: n1")
-			} else {
-				expect(t, "jobs.a", monitor(n2), status, want)
-			}
+			expect(t, "jobs.a", monitor(n2), status, want)
 			if (i < 2 || testenv.All()) && natsserver.AtLeast("2.11") {
 				expect(t, "jobs.a", as("sys", n1), status, want)
 				expectOfPair(t, watch(t, "jobs.a", as("app", n1)), status, want)
@@ -238,7 +234,7 @@ func TestDoctorGateway(t *testing.T) {
 	expect(t, "jobs", monitor(east, west), ok, "")
 	expectOfPair(t, watch(t, "jobs", as("app", west)), ok, "")
 	expectOfPair(t, watch(t, "jobs", as("app", east)), ok, "") // a gateway has no permissions
-	expect(t, "jobs", monitor(east), unknown, "1 other cluster: west")
+	expect(t, "jobs", monitor(east), ok, "not seen: 1 other cluster: west")
 	expect(t, "jobs", monitor(east, north), critical, "the gateway to cluster east is not connected")
 	expect(t, "jobs", monitor(north), critical, "cluster east is in the gateways of n1")
 }
@@ -267,7 +263,7 @@ func TestDoctorLeafNode(t *testing.T) {
 	expectOfPair(t, watch(t, "down.a", fromLeaf), ok, "accounts other than $G")
 	expectOfPair(t, watch(t, "up.secret", fromHub), unknown, "published at shop may not reach")
 	expectOfPair(t, watch(t, "down.secret", fromLeaf), unknown, "published at hub may not reach")
-	expect(t, "up.secret", monitor(hub), unknown, "published at shop, which the doctor has not queried")
+	expect(t, "up.secret", monitor(hub), ok, "not seen: the clients and permissions at shop")
 	expect(t, "down.secret", monitor(leaf), unknown, "deny_imports")
 	expect(t, "down.a", monitor(hub), ok, "not seen: the clients and permissions at shop")
 	expect(t, "up.secret", both, unknown, "published at shop may not reach")
@@ -303,7 +299,7 @@ func TestDoctorCountsClientsAtTwoServers(t *testing.T) {
 			return r.Status == ok && len(r.Subscribers) == 2 && strings.Count(r.Text(), "n1+n2") == 2
 		}
 		testenv.Eventually(t, subject+" has two subscribers at both servers", hasTwoPairs)
-		expect(t, subject, monitor(n1), unknown, "1 other server of the cluster: n2")
+		expect(t, subject, monitor(n1), ok, "not seen: 1 other server of the cluster: n2")
 		if r := watch(t, subject, monitor(n1))(); len(r.Subscribers) != 2 {
 			t.Errorf("want 2 subscribers:\n%s", r.Text())
 		}

@@ -1,0 +1,57 @@
+package doctor
+
+//vigil:pure
+
+import "slices"
+
+// This file lists the servers that the doctor could not check. They do not change the result: healthy setups have them, too,
+// for example behind a load balancer.
+
+// noteUnseen adds these servers to Unseen.
+func (d *diagnosis) noteUnseen() {
+	d.noteUntraced()
+	d.noteFailedAddresses()
+	d.noteUnlistedSubscribers()
+	d.noteUnqueriedLeafs()
+}
+
+// addUnseen adds a line to Unseen, unless the report has it. what completes "not seen: …".
+func (d *diagnosis) addUnseen(what, remedy string) {
+	line := what + "; " + remedy
+	if !slices.Contains(d.report.Unseen, line) {
+		d.report.Unseen = append(d.report.Unseen, line)
+	}
+}
+
+// noteFailedAddresses lists the given and announced addresses at which a trace has failed.
+func (d *diagnosis) noteFailedAddresses() {
+	var addresses []string
+	for _, f := range d.current.Tracing.Failures {
+		if f.Address != "" {
+			addresses = append(addresses, printableUpTo(f.Address, maxLabel))
+		}
+	}
+	if len(addresses) > 0 {
+		slices.Sort(addresses)
+		d.addUnseen("traces at "+listNames(addresses), "if such an address belongs to another server, pass a URL of it that works from here")
+	}
+}
+
+// noteUnlistedSubscribers lists the servers that have a subscriber in their trace, but have not listed their clients.
+func (d *diagnosis) noteUnlistedSubscribers() {
+	s := d.current
+	for _, t := range s.Tracing.Traces {
+		hasPlainSubscriber := slices.Contains(t.queues, "")
+		if hasPlainSubscriber && s.server(t.serverID) == nil && !s.isBeyondLeaf(t) { // a leaf connection is in the list
+			d.addUnseen("the subscribers at "+shortServerName(t.serverName), seeAllServers)
+		}
+	}
+}
+
+// noteUnqueriedLeafs lists the leaf nodes and hubs that were not queried, in the accounts that the messages reach.
+func (d *diagnosis) noteUnqueriedLeafs() {
+	ends := slices.DeleteFunc(d.current.unqueriedLeafs(), func(e leafEnd) bool { return len(d.targets[e.account]) == 0 })
+	if len(ends) > 0 {
+		d.addUnseen("the clients and permissions at "+listNames(leafLabels(ends)), monitorBothEnds)
+	}
+}
