@@ -152,14 +152,22 @@ func (s *Server) queryStreams(ctx context.Context) {
 		Accounts []struct {
 			ID      string   `json:"id"`
 			Streams []Stream `json:"stream_detail"`
+			usage
+			// For an account, these keys have its limits, as unsigned numbers. They are 0 if it has tiers.
+			MaxMemory uint64 `json:"reserved_memory"`
+			MaxDisk   uint64 `json:"reserved_storage"`
 		} `json:"account_details"`
-		Total int `json:"total"` // number of accounts; older servers do not report it
+		usage
+		Limits storageLimits `json:"config"`
+		Total  int           `json:"total"` // number of accounts; older servers do not report it
 	}
 	s.queryPart(ctx, "streams", request{"jsz", map[string]any{"accounts": true, "streams": true, "consumer": true, "config": true, "limit": maxStreamAccounts}}, &jsz)
 	s.answeredJSZ = jsz.ServerID != ""
 	for _, account := range jsz.Accounts {
 		for _, stream := range account.Streams {
 			stream.Account = account.ID
+			stream.accountQuota = stream.quotaIn(account.usage, storageLimits{Memory: int64(account.MaxMemory), Disk: int64(account.MaxDisk)})
+			stream.serverQuota = stream.quotaIn(jsz.usage, jsz.Limits)
 			s.Streams = append(s.Streams, stream)
 		}
 	}

@@ -24,9 +24,32 @@ func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
 	if err != nil {
 		s.addGap(fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
 	}
+	if len(streams) > 0 {
+		s.askAccountLimits(ctx, ask, streams)
+	}
 }
 
-const streamListAPI = "$JS.API.STREAM.LIST"
+// askAccountLimits sets the account's quota in streams. JetStream's API does not report the limits of the server.
+func (s *Snapshot) askAccountLimits(ctx context.Context, ask Ask, streams []Stream) {
+	var replies [][]byte
+	if s.MayPublish(accountInfoAPI) { // otherwise the server would log a violation
+		replies, _ = ask(ctx, accountInfoAPI, "") // an error is the same as no answer
+	}
+	var info accountInfo
+	full := "the account or the server"
+	if len(replies) > 0 && json.Unmarshal(replies[0], &info) == nil && info.Error == nil {
+		full = "the server"
+	}
+	s.Unseen = append(s.Unseen, "whether "+full+" has space for more messages; "+seeAllAccounts)
+	for i := range streams {
+		streams[i].accountQuota = info.quotaFor(&streams[i])
+	}
+}
+
+const (
+	streamListAPI  = "$JS.API.STREAM.LIST"
+	accountInfoAPI = "$JS.API.INFO"
+)
 
 // JetStream's error codes if it is turned off for the server or the account. There are no streams then.
 const (

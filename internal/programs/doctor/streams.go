@@ -22,6 +22,7 @@ type Stream struct {
 		Republish *transform `json:"republish"`
 		Mirror    *origin    `json:"mirror"`
 		Sources   []origin   `json:"sources"`
+		streamLimits
 	} `json:"config"`
 	State struct {
 		Messages uint64    `json:"messages"`
@@ -32,6 +33,8 @@ type Stream struct {
 	Sources   []origin   `json:"sources"`
 	Consumers []Consumer `json:"consumer_detail"`
 	Cluster   *Group     `json:"cluster"` // nil without a cluster
+
+	accountQuota, serverQuota quota // shared with other streams
 }
 
 // Group is the state of the servers that have the replicas of a stream or consumer.
@@ -193,6 +196,7 @@ func (d *diagnosis) checkStreams() {
 				Remedy: "most of the servers with its replicas are down: check which ones run"})
 			continue
 		}
+		d.checkLimits(best.stream)
 		d.reportStream(best, h.origin)
 		if t := h.stream.Config.Republish; t != nil && t.apply(h.subject) != "" {
 			d.readers++

@@ -47,7 +47,8 @@ finding first, and lists
   - permissions that forbid the subject, for a user or on a route;
   - routes, gateways and leaf connections that are down;
   - imports and mappings that pass the messages on;
-  - streams that store or copy the messages, and consumers that do not deliver.
+  - streams that store or copy the messages, or are full;
+  - consumers that do not deliver.
 
 Which clients the command sees depends on how you run it:
 
