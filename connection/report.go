@@ -27,6 +27,8 @@ type Report struct {
 	// Losses counts the lost connections by cause. It has every cause that a loss can have, with 0 if there was no such
 	// loss.
 	Losses map[Cause]int64
+	// LostServers has the server of the latest loss with each cause, as in Loss.Server. It has only the causes that occurred.
+	LostServers map[Cause]string
 	// Suspicions counts how often the broker did not answer a probe in time.
 	Suspicions int64
 	// Deaf is the total time without a working connection, up to now. The time before the first connection does not

@@ -203,6 +203,10 @@ func TestBrokerVanishes(t *testing.T) {
 		if got := p.value("losses_total" + strings.TrimSuffix(labels, "}") + `,cause="` + a.Clients[i].Cause + `"}`); got == 0 {
 			t.Errorf("%s: no loss for its cause", labels)
 		}
+		lostServer := "lost_server_info" + strings.TrimSuffix(labels, "}") + `,cause="` + a.Clients[i].Cause + `",server="` + b.URL() + `"}`
+		if p.value(lostServer) != 1 {
+			t.Errorf("%s: its server is not named", labels)
+		}
 	}
 
 	b.Restart(t)

@@ -35,6 +35,7 @@ const (
 	clientRules = "clients.rules.yml"
 	brokerRules = "broker.rules.yml"
 	brokerTests = "testdata/broker.test.yml"
+	clientTests = "testdata/clients.test.yml"
 	dashboard   = "clients.dashboard.json"
 )
 
@@ -78,10 +79,10 @@ func promtool(t *testing.T, args ...string) {
 	}
 }
 
-// Prometheus accepts the rules, and each of the broker's fires when it should.
+// Prometheus accepts the rules, and each of the broker's fires when it should. BrokerVanished names the server.
 func TestRulesWithPromtool(t *testing.T) {
 	promtool(t, "check", "rules", clientRules, brokerRules)
-	promtool(t, "test", "rules", brokerTests)
+	promtool(t, "test", "rules", brokerTests, clientTests)
 }
 
 // addConsumer creates a stream with a consumer.

@@ -9,7 +9,7 @@ groups:
         expr: vigil_client_deaf_for_seconds > 30
         labels: {severity: critical}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has had no working connection to NATS for 30 s"
+          summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has had no working connection to NATS for 30 s"
           description: "It may miss messages. The program's /readyz and its log name the cause."
 
       - alert: BrokerVanished
@@ -19,8 +19,13 @@ groups:
           and ignoring(cause) vigil_client_uptime_seconds < 300
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has lost a NATS server"
-          description: "The server, its machine or the network fell silent. The program's log names the server, and the time in which messages may have been missed."
+          # The server is no label of the alert, so that the alert also fires for a program without this metric.
+          summary: >-
+            The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has lost
+            {{ with printf "vigil_client_lost_server_info{job=%q,instance=%q,client=%q,name=%q,cause=%q}"
+            $labels.job $labels.instance $labels.client $labels.name $labels.cause | query -}}
+            the NATS server {{ . | first | label "server" }}{{ else }}a NATS server{{ end }}
+          description: "The server, its machine or the network fell silent. The program's log has the time in which messages may have been missed."
 
       # All other causes. A restart in lame duck mode is planned: it counts only if the deaf windows exceed 5 s on average.
       - alert: ConnectionLost
@@ -32,7 +37,7 @@ groups:
           < ignoring(cause) group_left increase(vigil_client_deaf_seconds_total[5m])
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has lost its connection to NATS: {{ $labels.cause }}"
+          summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has lost its connection to NATS: {{ $labels.cause }}"
           description: "For example, the server was stopped, or has closed a slow client. The program's log has the reason, and the time in which messages may have been missed."
 
       - alert: Refused
@@ -41,7 +46,7 @@ groups:
           or vigil_client_refusals_total > 0 and vigil_client_uptime_seconds < 300
         labels: {severity: warning}
         annotations:
-          summary: "A NATS server has refused a subscription, message or login of the {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }}"
+          summary: "A NATS server has refused a subscription, message or login of the {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }}"
           description: "Check credentials, permissions and limits. A refused subscription receives nothing, also after this alert has ended."
 
       - alert: MessagesDropped
@@ -50,7 +55,7 @@ groups:
           or vigil_client_dropped_messages_total > 0 and vigil_client_uptime_seconds < 300
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has dropped messages"
+          summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has dropped messages"
           description: "Too many messages waited, or they waited too long. Make the program faster, raise its limits, or check its connection."
 
       - alert: MessagesMissed
@@ -59,7 +64,7 @@ groups:
           or vigil_client_gaps_total > 0 and vigil_client_uptime_seconds < 300
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} may have missed messages"
+          summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} may have missed messages"
           description: "A stream has dropped them before they were read, or one of two servers has not delivered them. The program's log has the subject."
 
       # The metric is 0 for a moment after each failover. "for" ignores that.
@@ -68,7 +73,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} depends on one NATS server"
+          summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} depends on one NATS server"
           description: "A redundant subscription has no second server. Read protection_reason in the program's /readyz."
 
       # Raise the time if a handler may need longer for one message.
@@ -76,7 +81,7 @@ groups:
         expr: vigil_client_hangs_for_seconds > 120
         labels: {severity: critical}
         annotations:
-          summary: "The program of the {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has hung for 2 minutes"
+          summary: "The program of the {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has hung for 2 minutes"
           description: "It takes no messages. Look for a handler that blocks."
 
       - alert: ProgramDown
@@ -100,7 +105,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ with $labels.program }}The program {{ . }}{{ else }}A program{{ end }} is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
+          summary: "{{ with $labels.program }}The program {{ . }}{{ else }}A program{{ end }} is not connected to the proxy{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }}"
           description: "It has ended, keeps crashing, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
 
       # Only the name of the job shows a proxy that has never started.
@@ -116,5 +121,5 @@ groups:
         expr: resets(vigil_client_uptime_seconds{client="proxy"}[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The proxy {{ $labels.name }} at {{ $labels.instance }} has restarted"
+          summary: "The proxy{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has restarted"
           description: "Its programs had no connection meanwhile, and may have missed messages."

@@ -126,7 +126,20 @@ func Families(reports []connection.Report) []Family {
 			losses.Samples = append(losses.Samples, Sample{[]string{labels[i].client, labels[i].name, cause.Key()}, float64(r.Losses[cause])})
 		}
 	}
-	return append(all, losses)
+	return append(all, losses, lostServers(reports, labels))
+}
+
+// lostServers returns the metric from which an alert reads the server. As a label of losses_total, the server would begin a
+// new series at its first loss, and increase() would miss that loss.
+func lostServers(reports []connection.Report, labels []clientLabels) Family {
+	f := Family{Name: prefix + "lost_server_info", Help: "1 for the server of the latest loss with each cause.", Labels: []string{"client", "name", "cause", "server"}}
+	for i, r := range reports {
+		for _, cause := range slices.Sorted(maps.Keys(r.LostServers)) {
+			server := strings.ToValidUTF8(r.LostServers[cause], "�")
+			f.Samples = append(f.Samples, Sample{[]string{labels[i].client, labels[i].name, cause.Key(), server}, 1})
+		}
+	}
+	return f
 }
 
 // clientLabels are the values of the labels that identify a client.

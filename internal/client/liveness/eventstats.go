@@ -14,6 +14,7 @@ import (
 type eventStats struct {
 	stats            connection.Stats // the fields that follow from events
 	losses           map[connection.Cause]int64
+	lostServers      map[connection.Cause]string
 	suspicions, gaps int64
 	began            time.Time
 	deaf             time.Duration // the highest Report.Deaf so far
@@ -43,8 +44,10 @@ func (n *eventStats) add(e connection.Event) {
 		n.stats.Unconfirmed = n.stats.Unconfirmed.Plus(e.Unconfirmed)
 		if n.losses == nil {
 			n.losses = zeroLosses()
+			n.lostServers = make(map[connection.Cause]string)
 		}
 		n.losses[e.Loss.Cause]++
+		n.lostServers[e.Loss.Cause] = e.Loss.Server
 	case connection.EventCaughtUp, connection.EventLinesDiffer:
 		if e.Dropped.Messages > 0 || e.Deaf() > 0 {
 			n.gaps++
@@ -97,6 +100,7 @@ func (h *Hub) Complete(r connection.Report, now time.Time) connection.Report {
 	r.At, r.Deaf, r.Suspicions, r.AttemptErr, r.GaveUp = now, n.deaf, n.suspicions, n.attemptErr, n.gaveUp
 	n.began = moment.First(n.began, now)
 	r.Began, r.Gaps = n.began, n.gaps
+	r.LostServers = maps.Clone(n.lostServers)
 	if r.Losses = maps.Clone(n.losses); r.Losses == nil {
 		r.Losses = zeroLosses()
 	}

@@ -3,8 +3,10 @@ package proxy
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -122,6 +124,9 @@ func TestHealthFollowsAClient(t *testing.T) {
 	}
 	if cfg.DropPackets && p.metric(t, "losses_total", `cause="host_gone"`) != 1 {
 		t.Error("the alert BrokerVanished cannot fire")
+	}
+	if servers := slices.Collect(maps.Values(p.Report().LostServers)); !slices.Contains(servers, b.URL()) {
+		t.Errorf("the alert cannot name the server: %q", servers)
 	}
 
 	nc.Close() // the program gives up
