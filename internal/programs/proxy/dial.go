@@ -122,7 +122,7 @@ func attemptLoss(t search.Target, err error) *connection.Loss {
 		loss.Cause, loss.Err = connection.CauseTimeout, errLateInfo
 	case isTLSFailure(err):
 		loss.Cause = connection.CauseTLS
-	case errors.Is(err, search.ErrNoInfo):
+	case errors.Is(err, search.ErrNoInfo), errors.Is(err, errWrongPort):
 		loss.Cause = connection.CauseProtocol
 	}
 	return loss
@@ -203,6 +203,8 @@ func (d *dialer) handshake(s *server, t search.Target) (err error) {
 	}
 	var isTrusted func(host string) bool
 	switch {
+	case isForServers(s.infoArg):
+		return errWrongPort
 	case s.info.LameDuck:
 		return errLameDuck
 	case d.tlsFirst, !requireTLS && !s.info.TLSRequired:

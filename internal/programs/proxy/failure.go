@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"vigil/connection"
@@ -70,10 +71,15 @@ func (l failedLogin) blamesServer() bool {
 		return l.hasPinged
 	case errors.Is(l.loss.Err, errNoMemory):
 		return false
-	case l.loss.Text == "", liveness.IsConnectionLimit(l.loss):
+	case l.loss.Text == "", liveness.IsConnectionLimit(l.loss), refusesEachClient(l.loss.Text):
 		return true
 	}
 	return l.isMoving // then its credentials are right
+}
+
+// refusesEachClient reports whether text is that of an -ERR for a wrong port or for missing TLS. The proxy has chosen both.
+func refusesEachClient(text string) bool {
+	return strings.HasPrefix(text, "attempted to connect to") || strings.HasPrefix(text, "Secure Connection")
 }
 
 // wasImpatient reports whether the server was blamed wrongly: the client has ended, and the answer came soon after. loss

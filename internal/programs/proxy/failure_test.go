@@ -3,6 +3,7 @@ package proxy
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -35,7 +36,9 @@ func TestWhichLoginsBlameTheServer(t *testing.T) {
 		"maximum control line exceeded":               false,
 		"maximum connections exceeded":                true,
 		"maximum account active connections exceeded": true,
-		authTimeout: true,
+		"attempted to connect to route port":          true,
+		"Secure Connection - TLS Required":            true,
+		authTimeout:                                   true,
 	} {
 		s := startFake(t, plainInfo, nil)
 		p := start(t, Config{Servers: s.url})
@@ -55,6 +58,24 @@ func TestWhichLoginsBlameTheServer(t *testing.T) {
 			t.Errorf("%s: the server counts as full: %v", text, got)
 		}
 	}
+}
+
+// With their own logins, these ports refuse a client as if its password were wrong.
+func TestPortsForServersAreSkipped(t *testing.T) {
+	t.Parallel()
+	leafPort := testenv.Port(t)
+	s := natsserver.Start(t, natsd.Options{
+		Accounts: []*natsd.Account{natsd.NewAccount("SYS")}, SystemAccount: "SYS",
+		Cluster:  natsd.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: -1, Username: "route", Password: "p"},
+		Gateway:  natsd.GatewayOpts{Name: "c", Host: "127.0.0.1", Port: -1, Username: "gateway", Password: "p"},
+		LeafNode: natsd.LeafNodeOpts{Host: "127.0.0.1", Port: leafPort, Username: "leaf", Password: "p"},
+	})
+	wrong := []string{s.ClusterAddr().String(), s.GatewayAddr().String(), fmt.Sprint("127.0.0.1:", leafPort)}
+	for _, address := range wrong {
+		wantCheck(t, Config{Servers: address}, "port for clients")
+	}
+	p := start(t, Config{Servers: strings.Join(wrong, ",") + "," + s.ClientURL()})
+	wantEcho(t, connect(t, p.url))
 }
 
 func TestClientThatEndsEarlyBlamesOnlyASlowServer(t *testing.T) {

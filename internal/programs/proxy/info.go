@@ -4,8 +4,10 @@ package proxy
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -31,12 +33,37 @@ func infoForClient(arg []byte, addresses []string) ([]byte, error) {
 	return fmt.Appendf(nil, "INFO %s \r\n", text), err
 }
 
+// errWrongPort means that the address is a port for other servers. It refuses each client, but only after the login, and
+// often as an authorization violation.
+var errWrongPort = errors.New("this port is for routes, gateways or leaf nodes; pass the port for clients, by default 4222")
+
+// isForServers reports whether the argument of an INFO has a field that only the ports for other servers send.
+func isForServers(arg []byte) bool {
+	var info struct {
+		Route    bool            `json:"lnoc"`
+		Gateway  string          `json:"gateway"`
+		Leaf     bool            `json:"info_on_connect"`
+		LeafURLs json.RawMessage `json:"leafnode_urls"`
+	}
+	_ = json.Unmarshal(arg, &info) // the caller has checked the syntax
+	return info.Route || info.Gateway != "" || info.Leaf || info.LeafURLs != nil
+}
+
 // identity has the fields of a CONNECT by which the proxy recognizes a client that reconnects. It has no login.
 type identity struct {
 	Name    string `json:"name"`
 	Lang    string `json:"lang"`
 	Version string `json:"version"`
-	host    string // the client's IP address
+	host    string // from hostOf
+}
+
+// hostOf returns the host of an identity. All loopback addresses count as one: a client of [::1] may reconnect at the
+// proxy's second port, which is on 127.0.0.1.
+func hostOf(client netip.Addr) string {
+	if client.IsLoopback() {
+		return "127.0.0.1"
+	}
+	return client.String()
 }
 
 // identityOf returns the identity for the argument of a CONNECT.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
+	"net"
 	"reflect"
 	"strings"
 	"testing"
@@ -97,4 +98,26 @@ func TestGoClientReconnectsWithoutWaiting(t *testing.T) {
 		b.Reset(t)
 		p.awaitReconnect(t)
 	}
+}
+
+// nats.go reconnects at the second port, which is on 127.0.0.1.
+func TestClientOfIPv6LoopbackResumes(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skip("UNSUPPORTED: ", err)
+	}
+	l.Close()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url, Listen: "[::1]:0"})
+	client, server := s.login(t, p)
+	p.awaitClients(t, 1)
+	server.Close()
+	readRest(t, client)
+	client.Close()
+	p.awaitClients(t, 0)
+	p.url = "nats://" + p.second.Addr().String()
+	client, server = s.login(t, p)
+	answerPings(client, server)
+	p.awaitReconnect(t)
 }

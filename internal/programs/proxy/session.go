@@ -71,7 +71,7 @@ func (s *session) isUsed() bool {
 func newSession(p *Proxy, nc net.Conn) *session {
 	s := &session{proxy: p, client: newPeer(nc), began: time.Now(), slowLogin: make(chan struct{}), lameDuck: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.identity.Store(&identity{host: ipOf(nc.RemoteAddr()).String()})
+	s.identity.Store(&identity{host: hostOf(ipOf(nc.RemoteAddr()))})
 	var endLogin context.CancelFunc
 	s.loggingIn, endLogin = context.WithCancel(s.ctx)
 	s.markLoggedIn = sync.OnceFunc(func() {
