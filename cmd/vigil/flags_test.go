@@ -46,9 +46,11 @@ func TestProxyTakesVariablesAsPeopleSaveThem(t *testing.T) {
 	p, url := startProxy(t, []string{
 		"VIGIL_PROXY_SERVER=\ufeff\"" + natstest.Start(t).URL() + "\"\r", "VIGIL_PROXY_HEALTH= '0' ", "VIGIL_PROXY_PAUSED_WAIT=5 s\r",
 		"VIGIL_PROXY_JSON=Off", `VIGIL_PROXY_TLSFIRST=""`, "VIGIL_PROXY_WITHIN=replaced by the flag",
+		"VIGIL_PROXY_TLS_CA=mistyped",
 		"VIGIL_PROXY_PORT=tcp://127.0.0.1:1", "VIGIL_PROXY_SERVICE_HOST=127.0.0.1", // from Kubernetes
 	})
 	rawconn.Dial(t, url).Exchange(t, proxyLogin, "PONG")
+	p.stderr.awaitText(t, "VIGIL_PROXY_TLS_CA is unknown")
 	p.stderr.awaitText(t, "health checks")
 }
 

@@ -15,13 +15,13 @@ import (
 // --paused-wait has APP_PAUSED_WAIT. Call it after cmd has its RunE and all of its flags.
 //
 // A flag on the command line replaces its variable. An empty variable is not set. Other variables with the prefix are
-// ignored, because Kubernetes sets APP_PORT and more for a service with the name app.
+// ignored: [VariableWarnings] lists them.
 //
 // An error of the command names a variable if its text has the flag, such as --listen, or if it comes from [BlameFlags].
 func AddVariables(cmd *cobra.Command, prefix string) {
 	var variables []variable
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		v := variable{name: prefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")), flag: f}
+		v := variable{name: variableName(prefix, f), flag: f}
 		f.Usage += " [$" + v.name + "]"
 		variables = append(variables, v)
 	})
@@ -33,6 +33,44 @@ func AddVariables(cmd *cobra.Command, prefix string) {
 		}
 		return nameVariables(run(cmd, args), used)
 	}
+}
+
+func variableName(prefix string, f *pflag.Flag) string {
+	return prefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+}
+
+// VariableWarnings returns a warning for each variable in environ that has the prefix of [AddVariables], but no flag. Such
+// a variable is probably mistyped. The warnings have no values, which may be secrets.
+func VariableWarnings(cmd *cobra.Command, prefix string, environ []string) (warnings []string) {
+	known := make(map[string]string) // by its letters
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		name := variableName(prefix, f)
+		known[lettersOf(name)] = name
+	})
+	for _, entry := range slices.Sorted(slices.Values(environ)) {
+		name, value, _ := strings.Cut(entry, "=")
+		similar := known[lettersOf(name)]
+		switch {
+		case name == similar, Unquoted(value) == "":
+		case similar != "":
+			warnings = append(warnings, fmt.Sprintf("warning: the variable %s is unknown, and is ignored; did you mean %s?", name, similar))
+		case strings.HasPrefix(name, prefix) && !isFromKubernetes(name, value):
+			warnings = append(warnings, fmt.Sprintf("warning: the variable %s is unknown, and is ignored; --help lists the variables", name))
+		}
+	}
+	return warnings
+}
+
+// lettersOf returns a variable's name in upper case, without separators.
+func lettersOf(name string) string {
+	return strings.NewReplacer("_", "", "-", "").Replace(strings.ToUpper(name))
+}
+
+// isFromKubernetes reports whether a variable has a form that Kubernetes sets for a service, such as APP_SERVICE_HOST,
+// APP_PORT=tcp://… or APP_PORT_4222_TCP_ADDR.
+func isFromKubernetes(name, value string) bool {
+	isAddress := strings.HasSuffix(name, "_PORT") && strings.Contains(value, "://")
+	return isAddress || strings.Contains(name, "_SERVICE_") || strings.Contains(name, "_PORT_")
 }
 
 // variable is the environment variable of a flag.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,8 @@ import (
 	"vigil/internal/programs/cli"
 	"vigil/internal/programs/proxy"
 )
+
+const variablePrefix = "VIGIL_PROXY_"
 
 // proxyFlags are the flags of vigil proxy.
 type proxyFlags struct {
@@ -72,11 +75,15 @@ has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
 	flags.BoolVar(&f.shuffle, "shuffle", false, "spread the clients over the servers, in place of trying them in the given order")
 	flags.BoolVar(&f.check, "check", false, "only connect to the servers, with TLS but without a login; exit with 0 if one can be used, else 1")
-	cli.AddVariables(cmd, "VIGIL_PROXY_") // after all flags
+	cli.AddVariables(cmd, variablePrefix) // after all flags
 	return cmd
 }
 
 func (f *proxyFlags) run(cmd *cobra.Command) error {
+	// These are no errors: other software may set variables with the prefix.
+	for _, warning := range cli.VariableWarnings(cmd, variablePrefix, os.Environ()) {
+		f.PrintNote(time.Now(), printable(warning))
+	}
 	servers, err := f.Servers()
 	if err != nil {
 		return err

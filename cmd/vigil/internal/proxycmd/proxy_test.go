@@ -3,6 +3,8 @@ package proxycmd
 import (
 	"strings"
 	"testing"
+
+	"vigil/internal/programs/cli"
 )
 
 func TestListenAddress(t *testing.T) {
@@ -35,6 +37,27 @@ func TestExpectedNames(t *testing.T) {
 		}
 		if got := strings.Join(names, "|"); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestWarningsForMistypedVariables(t *testing.T) {
+	for entry, want := range map[string]string{
+		"VIGIL_PROXY_TLS_CA=secret":     "did you mean VIGIL_PROXY_TLSCA?",
+		"VIGIL_PROXY_PAUSEDWAIT=0":      "did you mean VIGIL_PROXY_PAUSED_WAIT?",
+		"VIGIL_PROXY_PAUSED-WAIT=0":     "did you mean VIGIL_PROXY_PAUSED_WAIT?",
+		"VIGIL_PROXY_PASSWORD=secret":   "VIGIL_PROXY_PASSWORD is unknown",
+		"VIGIL_PROXY_PORT=4223":         "VIGIL_PROXY_PORT is unknown",
+		"VIGIL_PROXY_TLSCA=ca.pem":      "",
+		"VIGIL_PROXY_TLS_CA=":           "",
+		"VIGIL_TEST=all":                "",
+		"VIGIL_PROXY_PORT=tcp://n1:1":   "",
+		"VIGIL_PROXY_PORT_1_TCP_PORT=1": "",
+		"VIGIL_PROXY_EU_SERVICE_PORT=1": "",
+	} {
+		got := strings.Join(cli.VariableWarnings(Proxy(), variablePrefix, []string{entry}), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") {
+			t.Errorf("%s: got %q, want %q", entry, got, want)
 		}
 	}
 }
