@@ -1,6 +1,16 @@
 // Publishes a number every second, and prints the numbers of all examples. It connects to vigil proxy.
 import { connect } from "@nats-io/transport-node";
 
+function fail(reason) {
+  console.error(reason);
+  process.exit(1);
+}
+
+// The first connection may take any time, so the signals need a handler before it.
+let onSignal = () => fail("stopped before the first connection");
+process.once("SIGTERM", () => onSignal());
+process.once("SIGINT", () => onSignal());
+
 const nc = await connect({
   servers: process.env.NATS_URL || "nats://127.0.0.1:4222",
   name: "node-example", // shown in the proxy's log
@@ -21,11 +31,6 @@ nc.subscribe("ticks.*", {
 let count = 0;
 const ticker = setInterval(() => nc.publish("ticks.node", String(++count)), 1000);
 
-function fail(reason) {
-  console.error(reason);
-  process.exit(1);
-}
-
 // Handles the messages that are on their way, sends the published ones, and closes the connection.
 async function stop() {
   clearInterval(ticker);
@@ -33,8 +38,7 @@ async function stop() {
   await nc.drain().catch((err) => fail(`not drained: ${err.message}`));
   console.log("drained");
 }
-process.once("SIGTERM", stop);
-process.once("SIGINT", stop);
+onSignal = stop;
 
 // Some errors, such as a refused login, end the reconnects.
 nc.closed().then((err) => err && fail(`closed: ${err.message}`));

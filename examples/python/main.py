@@ -30,7 +30,15 @@ def fail(reason):
     os._exit(1)  # sys.exit would wait for the drain, which continues after it is cancelled
 
 
+def on_signal(handler):
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: handler())
+
+
 async def main():
+    # The first connection may take any time, so the signals need a handler before it.
+    loop = asyncio.get_running_loop()
+    on_signal(lambda: loop.call_soon_threadsafe(fail, "stopped before the first connection"))
     nc = await nats.connect(
         os.environ.get("NATS_URL") or "nats://127.0.0.1:4222",
         name="python-example",  # shown in the proxy's log
@@ -41,12 +49,10 @@ async def main():
         error_cb=on_error,
         # A login belongs here. A tls option does not: TLS ends at the proxy.
     )
+    stop = asyncio.Event()
+    on_signal(stop.set)
     print("connected")
     await nc.subscribe("ticks.*", cb=on_message)
-
-    stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stop.set())
 
     count = 0
     while not stop.is_set():
@@ -58,7 +64,7 @@ async def main():
         await asyncio.sleep(1)
 
     # Handles the messages that are on their way, sends the published ones, and closes the connection.
-    asyncio.get_running_loop().call_later(5, fail, "not drained within 5 s")
+    loop.call_later(5, fail, "not drained within 5 s")
     try:
         await nc.drain()
     except nats.errors.Error as err:
