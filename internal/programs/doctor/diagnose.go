@@ -10,6 +10,7 @@ package doctor
 // call.
 func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d := examine(subject, account, current, previous)
+	d.checkUnqueriedHubs()
 	d.noteUnseen()
 	d.finish()
 	return d.report

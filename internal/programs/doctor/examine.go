@@ -50,7 +50,6 @@ func examine(subject, account string, current, previous *Snapshot) *diagnosis {
 	d.checkSimilar()
 	d.checkStreams()
 	d.checkStreamReach()
-	d.checkUnqueriedHubs()
 	d.checkShares()
 	d.checkTraces()
 	d.checkAbsence()
@@ -62,6 +61,14 @@ func examine(subject, account string, current, previous *Snapshot) *diagnosis {
 }
 
 func (d *diagnosis) add(f Finding) { d.report.Findings = append(d.report.Findings, f) }
+
+// addUnseen adds a line to Unseen, unless the report has it. what completes "not seen: …".
+func (d *diagnosis) addUnseen(what, remedy string) {
+	line := what + "; " + remedy
+	if !slices.Contains(d.report.Unseen, line) {
+		d.report.Unseen = append(d.report.Unseen, line)
+	}
+}
 
 // accountSuffix returns the end of a sentence, such as " in account APP". It is "" if the server has no
 // accounts.

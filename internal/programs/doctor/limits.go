@@ -37,8 +37,8 @@ type storageLimits struct {
 type quota struct{ used, limit int64 }
 
 // quotaIn returns the quota for the stream's kind of storage.
-func (s *Stream) quotaIn(used usage, limits storageLimits) quota {
-	if s.Config.Storage == "memory" {
+func (l streamLimits) quotaIn(used usage, limits storageLimits) quota {
+	if l.Storage == "memory" {
 		return quota{int64(used.Memory), limits.Memory}
 	}
 	return quota{int64(used.Disk), limits.Disk}
@@ -54,63 +54,45 @@ func (q quota) String() string { return formatSize(q.used) + " of " + formatSize
 // assumedSize is the size of the next message of an empty stream, whose account may be full of other streams.
 const assumedSize = 1 << 10
 
-// nextSize estimates the stored size of the next message. It is at least 1.
-func (s *Stream) nextSize() int64 {
-	if s.State.Messages > 0 {
-		return max(1, int64(s.State.Bytes/s.State.Messages))
-	}
-	return max(1, min(assumedSize, s.accountQuota.used))
+// streamSpace has a stream's limits and their usage.
+type streamSpace struct {
+	streamLimits
+	messages, bytes int64
+	account, server quota
 }
 
-// checkLimits reports the first limit that stops the messages of s.
-func (d *diagnosis) checkLimits(s *Stream) {
-	name, limits := printable(s.name()), s.Config.streamLimits
-	report := func(isCertain bool, why, remedy string) {
+// nextSize estimates the stored size of the next message. It is at least 1.
+func (s streamSpace) nextSize() int64 {
+	if s.messages > 0 {
+		return max(1, s.bytes/s.messages)
+	}
+	return max(1, min(assumedSize, s.account.used))
+}
+
+// refusal returns the finding for the first limit that stops the stream's messages, or nil.
+func (s streamSpace) refusal(name string) *Finding {
+	finding := func(isCertain bool, why, remedy string) *Finding {
 		level, verb := Warning, "may refuse"
 		if isCertain {
 			level, verb = Critical, "refuses"
 		}
-		d.add(Finding{Level: level, Kind: kindStream, Text: fmt.Sprintf("stream %s %s new messages: %s", name, verb, why), Remedy: remedy})
+		return &Finding{Level: level, Kind: kindStream, Text: fmt.Sprintf("stream %s %s new messages: %s", name, verb, why), Remedy: remedy}
 	}
 	const makeRoom = "raise that limit, or remove messages"
-	keepsOld := limits.Discard == "new"
-	mayReplace := limits.MaxPerSubject > 0 // a full stream still accepts a message that replaces one with its subject
-	own := quota{int64(s.State.Bytes), limits.MaxBytes}
+	keepsOld := s.Discard == "new"
+	mayReplace := s.MaxPerSubject > 0 // a full stream still accepts a message that replaces one with its subject
+	own := quota{s.bytes, s.MaxBytes}
 	switch {
-	case limits.Sealed:
-		report(true, "it is sealed", "store the subject in another stream")
-	case keepsOld && limits.MaxMessages > 0 && s.State.Messages >= uint64(limits.MaxMessages):
-		report(!mayReplace, "it has reached max_msgs with "+units.Count(s.State.Messages, "message")+", and discard is new", makeRoom)
-	case keepsOld && s.State.Messages > 0 && own.lacks(s.nextSize()):
-		report(own.isReached() && !mayReplace, "it uses "+own.String()+" (max_bytes), and discard is new", makeRoom)
-	case s.serverQuota.isReached(): // the last message may end above this limit
-		report(s.serverQuota.used > s.serverQuota.limit, "the streams of its server use "+s.serverQuota.String(), makeRoom)
-	case s.accountQuota.lacks(s.nextSize() * max(limits.Replicas, 1)):
-		report(s.accountQuota.isReached(), "the streams of its account use "+s.accountQuota.String(), makeRoom)
+	case s.Sealed:
+		return finding(true, "it is sealed", "store the subject in another stream")
+	case keepsOld && s.MaxMessages > 0 && s.messages >= s.MaxMessages:
+		return finding(!mayReplace, "it has reached max_msgs with "+units.Count(s.messages, "message")+", and discard is new", makeRoom)
+	case keepsOld && s.messages > 0 && own.lacks(s.nextSize()):
+		return finding(own.isReached() && !mayReplace, "it uses "+own.String()+" (max_bytes), and discard is new", makeRoom)
+	case s.server.isReached(): // the last message may end above this limit
+		return finding(s.server.used > s.server.limit, "the streams of its server use "+s.server.String(), makeRoom)
+	case s.account.lacks(s.nextSize() * max(s.Replicas, 1)):
+		return finding(s.account.isReached(), "the streams of its account use "+s.account.String(), makeRoom)
 	}
-}
-
-// accountInfo is JetStream's answer about the user's account.
-type accountInfo struct {
-	tier
-	Tiers map[string]tier `json:"tiers"` // by the number of replicas, such as "R3"
-	Error *apiError       `json:"error"`
-}
-
-// tier has the usage and the limits of an account, or of its streams with one number of replicas.
-type tier struct {
-	usage
-	Limits storageLimits `json:"limits"`
-}
-
-// quotaFor returns the account's quota for s. The limit of a tier is for one replica, but its usage is that of all.
-func (a *accountInfo) quotaFor(s *Stream) quota {
-	replicas := max(s.Config.Replicas, 1)
-	t, hasTier := a.Tiers[fmt.Sprint("R", replicas)]
-	if !hasTier {
-		return s.quotaIn(a.usage, a.Limits)
-	}
-	q := s.quotaIn(t.usage, t.Limits)
-	q.limit *= replicas
-	return q
+	return nil
 }

@@ -166,8 +166,8 @@ func (s *Server) queryStreams(ctx context.Context) {
 	for _, account := range jsz.Accounts {
 		for _, stream := range account.Streams {
 			stream.Account = account.ID
-			stream.accountQuota = stream.quotaIn(account.usage, storageLimits{Memory: int64(account.MaxMemory), Disk: int64(account.MaxDisk)})
-			stream.serverQuota = stream.quotaIn(jsz.usage, jsz.Limits)
+			stream.accountQuota = stream.Config.quotaIn(account.usage, storageLimits{Memory: int64(account.MaxMemory), Disk: int64(account.MaxDisk)})
+			stream.serverQuota = stream.Config.quotaIn(jsz.usage, jsz.Limits)
 			s.Streams = append(s.Streams, stream)
 		}
 	}

@@ -131,3 +131,28 @@ func ownStreams(ctx context.Context, ask Ask, subject, account string) (streams 
 	}
 	return streams, err
 }
+
+// accountInfo is JetStream's answer about the user's account.
+type accountInfo struct {
+	tier
+	Tiers map[string]tier `json:"tiers"` // by the number of replicas, such as "R3"
+	Error *apiError       `json:"error"`
+}
+
+// tier has the usage and the limits of an account, or of its streams with one number of replicas.
+type tier struct {
+	usage
+	Limits storageLimits `json:"limits"`
+}
+
+// quotaFor returns the account's quota for s. The limit of a tier is for one replica, but its usage is that of all.
+func (a *accountInfo) quotaFor(s *Stream) quota {
+	replicas := max(s.Config.Replicas, 1)
+	t, hasTier := a.Tiers[fmt.Sprint("R", replicas)]
+	if !hasTier {
+		return s.Config.quotaIn(a.usage, a.Limits)
+	}
+	q := s.Config.quotaIn(t.usage, t.Limits)
+	q.limit *= replicas
+	return q
+}

@@ -208,6 +208,15 @@ func (d *diagnosis) checkStreams() {
 	}
 }
 
+// checkLimits reports a stream that refuses new messages.
+func (d *diagnosis) checkLimits(s *Stream) {
+	space := streamSpace{streamLimits: s.Config.streamLimits, messages: int64(s.State.Messages), bytes: int64(s.State.Bytes),
+		account: s.accountQuota, server: s.serverQuota}
+	if f := space.refusal(printable(s.name())); f != nil {
+		d.add(*f)
+	}
+}
+
 // reportStream reports a stream that has the messages. from is the stream from which it copies them, or "".
 func (d *diagnosis) reportStream(r replica, from string) {
 	s, name := r.stream, printable(r.stream.name())

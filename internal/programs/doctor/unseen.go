@@ -15,14 +15,6 @@ func (d *diagnosis) noteUnseen() {
 	d.noteUnqueriedLeafs()
 }
 
-// addUnseen adds a line to Unseen, unless the report has it. what completes "not seen: …".
-func (d *diagnosis) addUnseen(what, remedy string) {
-	line := what + "; " + remedy
-	if !slices.Contains(d.report.Unseen, line) {
-		d.report.Unseen = append(d.report.Unseen, line)
-	}
-}
-
 // noteFailedAddresses lists the given and announced addresses at which a trace has failed.
 func (d *diagnosis) noteFailedAddresses() {
 	var addresses []string
