@@ -8,7 +8,6 @@ import (
 	"vigil/broker"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // thisHost is the address at which other hosts reach this one.
@@ -44,8 +43,8 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	needPackets(t)
-	// deaf starts a subscriber on its own host. When doctor has seen it, with the status healthy, the host vanishes.
-	deaf := func(t *testing.T, url string, healthy int, args ...string) {
+	// deaf starts a subscriber on its own host. When doctor has seen it, with the status 0, the host vanishes.
+	deaf := func(t *testing.T, url string, args ...string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
@@ -59,7 +58,7 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 		t.Cleanup(p.Kill)
 		testenv.Eventually(t, "the subscriber is seen", func() bool {
 			d, status := diagnose(t, args...)
-			return status == healthy && len(d.Subscribers) == 1 && d.Subscribers[0].Name == clientName
+			return status == 0 && len(d.Subscribers) == 1 && d.Subscribers[0].Name == clientName
 		})
 		testenv.Must(t, site.Cut(fault.Both))
 	}
@@ -75,11 +74,7 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 		testenv.Must(t, err)
 		t.Cleanup(func() { testenv.Must(t, site.Close()) })
 		members := startMembers(t, 3, thisHost)
-		healthy := 0
-		if !natsserver.AtLeast("2.11") { // without traces, the permissions of the routes are unknown
-			healthy = 3
-		}
-		deaf(t, members[1].ClientURL(), healthy, "-s", members[0].ClientURL())
+		deaf(t, members[1].ClientURL(), "-s", members[0].ClientURL())
 		d, status := diagnose(t, "-s", members[0].ClientURL(), "--probe")
 		found(t, d, status, members[1].Name())
 	})
@@ -91,7 +86,7 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 		testenv.Must(t, err)
 		t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 		monitor := "http://" + b.MonitorAddr().String()
-		deaf(t, b.URL(), 0, "--monitor", monitor)
+		deaf(t, b.URL(), "--monitor", monitor)
 		d, status := diagnose(t, "-s", b.URL(), "--monitor", monitor, "--probe")
 		found(t, d, status, b.Name())
 	})
