@@ -22,11 +22,34 @@ func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
 	streams, err := ownStreams(ctx, ask, subject, s.Account)
 	s.Servers[0].Streams = streams // the choice of server does not matter: checkStreams reads the streams of all servers
 	if err != nil {
-		s.addGapOf(gapStreams, fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
+		s.addGap(fmt.Sprintf("the streams and consumers (%v)", err), "check that the user may publish to $JS.API.>, and that most servers of the cluster run; or pass a longer --timeout")
+	}
+	if len(streams) > 0 {
+		s.askAccountLimits(ctx, ask, streams)
 	}
 }
 
-const streamListAPI = "$JS.API.STREAM.LIST"
+// askAccountLimits sets the account's quota in streams. JetStream's API does not report the limits of the server.
+func (s *Snapshot) askAccountLimits(ctx context.Context, ask Ask, streams []Stream) {
+	var replies [][]byte
+	if s.MayPublish(accountInfoAPI) { // otherwise the server would log a violation
+		replies, _ = ask(ctx, accountInfoAPI, "") // an error is the same as no answer
+	}
+	var info accountInfo
+	full := "the account or the server"
+	if len(replies) > 0 && json.Unmarshal(replies[0], &info) == nil && info.Error == nil {
+		full = "the server"
+	}
+	s.Unseen = append(s.Unseen, "whether "+full+" has space for more messages; "+seeAllAccounts)
+	for i := range streams {
+		streams[i].accountQuota = info.quotaFor(&streams[i])
+	}
+}
+
+const (
+	streamListAPI  = "$JS.API.STREAM.LIST"
+	accountInfoAPI = "$JS.API.INFO"
+)
 
 // JetStream's error codes if it is turned off for the server or the account. There are no streams then.
 const (
@@ -107,4 +130,29 @@ func ownStreams(ctx context.Context, ask Ask, subject, account string) (streams 
 		streams = append(streams, *h.stream)
 	}
 	return streams, err
+}
+
+// accountInfo is JetStream's answer about the user's account.
+type accountInfo struct {
+	tier
+	Tiers map[string]tier `json:"tiers"` // by the number of replicas, such as "R3"
+	Error *apiError       `json:"error"`
+}
+
+// tier has the usage and the limits of an account, or of its streams with one number of replicas.
+type tier struct {
+	usage
+	Limits storageLimits `json:"limits"`
+}
+
+// quotaFor returns the account's quota for s. The limit of a tier is for one replica, but its usage is that of all.
+func (a *accountInfo) quotaFor(s *Stream) quota {
+	replicas := max(s.Config.Replicas, 1)
+	t, hasTier := a.Tiers[fmt.Sprint("R", replicas)]
+	if !hasTier {
+		return s.Config.quotaIn(a.usage, a.Limits)
+	}
+	q := s.Config.quotaIn(t.usage, t.Limits)
+	q.limit *= replicas
+	return q
 }
