@@ -53,17 +53,18 @@
 // write that finds no space fails after nats.FlusherTimeout, and Publish or the error handler gets the error.
 //
 // The guard leaves a paused server with a half-close. If that server continues within 2 minutes, and before Conn.Close, it
-// still reads what was sent to it. Those messages arrive late, after newer ones. On Windows, and if your dialer hides the
-// socket, the close is a full one, and they may be lost.
+// still reads what was sent to it. Those messages arrive late, after newer ones. Every other silent server gets a reset, and
+// the messages in the socket are discarded. Without Linux's TCP_INFO, that includes a paused one.
 //
 // # Close and Drain
 //
 // Conn.Close writes the held messages to the stale connection, if that is still open. If the socket is full, it waits for up
 // to nats.FlusherTimeout, or 2 s if the server's machine seems to be gone.
 //
-// If a PONG is more than 200 ms late and messages are unconfirmed, the socket then stays half-closed, so that a paused
-// server can read them. It keeps one goroutine until the server closes it, for at most 2 minutes. If the process exits
-// before that, the answer to the guard's PING causes a reset, and the messages may be lost. So call Conn.Flush first.
+// If a PONG is more than 200 ms late and published messages are unconfirmed, the socket then stays half-closed, so that a
+// paused server can read them. On Linux, Conn.Close waits up to 5 s for that. The socket keeps one goroutine until the server
+// closes it, for at most 2 minutes. If the process exits before that, the answer to the guard's PING causes a reset, and the
+// messages may be lost. Only Conn.Flush shows that they have arrived.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled. nats.go then waits 10 s
 // for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s for the last flush.
@@ -105,7 +106,8 @@
 //
 // Config.OnEvent gets the events of package connection: Connected, Suspect, Alive, Lost with its cause, Retrying,
 // Resumed with the deaf window (the time in which messages may have been missed), Promise (the detection time has
-// changed) and Closed. With TLS or a WebSocket, Event.Unconfirmed counts only bytes.
+// changed) and Closed. With TLS or a WebSocket, Unconfirmed of EventLost counts only bytes. The guard also emits Dropped, for
+// held messages that the next server does not accept.
 // nats.go calls the program's own handlers when
 // the connection is closed. nats.DisconnectErrHandler gets a *connection.Loss. For a stale connection, errors.Is also
 // finds nats.ErrStaleConnection in it.
@@ -137,8 +139,8 @@
 // server, and the subscriptions. If a release lacks one, the guard works without it. [Subscribe] also writes private fields
 // of its subscription. Without them, it is an unprotected Conn.Subscribe.
 //
-// If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to another one. A cut of
-// 1.2 s can be enough, because TCP waits before it sends again. An ordinary subscription then misses the messages that
+// If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to another one, unless the
+// cut is over by then. An ordinary subscription then misses the messages that
 // the old server had queued. Without the guard, nats.go would wait, and receive them late.
 //
 // In a cluster, set MaxResetAttempts to 1 for ordered consumers of package jetstream: see [ConsumeErrHandler].

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/takeback"
 )
@@ -16,9 +15,7 @@ import (
 func (c *conn) closeSocket(loss *connection.Loss) {
 	switch g := c.guard.root(); {
 	case g.isClosedForGood():
-		if c.mayBeReadLater() {
-			c.linger()
-		}
+		c.linger()
 	case liveness.MayBePaused(loss):
 		g.goUntilClosed(liveness.HalfClose(c.Conn))
 	case c.mustReset(loss):
@@ -53,25 +50,20 @@ func (g *guard) goUntilClosed(f func(context.Context)) {
 	}()
 }
 
-// mayBeReadLater reports whether the server looks paused, and may still have published messages to read.
-func (c *conn) mayBeReadLater() bool {
-	_, asked := c.pingState()
-	isLate := !asked.IsZero() && time.Since(asked) > c.idleRTT()+slowWrite
-	tcp := liveness.TCPInfo(c.Conn, c.Activity)
-	isUnanswered := tcp.Unacked > 0 && tcp.Backoff > 0 && !tcp.ZeroWindow
-	looksPaused := isLate && tcp.Known && !isUnanswered
-	if s := c.stale.Load(); s != nil {
-		looksPaused = liveness.MayBePaused(s.loss)
-	}
-	return looksPaused && c.unconfirmed().Bytes > 0
-}
-
-// maxLinger is how long Close waits for a paused server.
-const maxLinger = lines.DefaultPausedWait
-
-// linger half-closes the socket, and waits until the server has read it. On a closed socket, the PONG for the guard's PING
-// would cause a reset, which discards the messages after that PING. The end of the process closes the socket, too.
+// linger half-closes the socket if the server is late, and may still have published messages to read. It waits for a paused
+// server, because the end of the process would close the socket: see liveness.MaxCloseWait.
 func (c *conn) linger() {
+	state := liveness.Closing{RTT: c.idleRTT(), TCP: liveness.TCPInfo(c.Conn, c.Activity)}
+	_, state.Asked = c.pingState()
+	if s := c.stale.Load(); s != nil {
+		state.Stale = s.loss
+	}
+	now := time.Now()
+	looksPaused := state.LooksPaused(now)
+	mayBePaused := looksPaused || state.IsLate(now) && !state.TCP.Known
+	if !mayBePaused || c.unconfirmed().Bytes == 0 {
+		return
+	}
 	drain := liveness.HalfClose(c.Conn)
 	drained := make(chan struct{})
 	// May outlive the program's Close. Ends when the server closes the socket, or after 2 minutes.
@@ -79,9 +71,12 @@ func (c *conn) linger() {
 		defer close(drained)
 		drain(context.Background())
 	}()
+	if !looksPaused {
+		return
+	}
 	select {
 	case <-drained:
-	case <-time.After(maxLinger):
+	case <-time.After(liveness.MaxCloseWait):
 	}
 }
 

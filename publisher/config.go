@@ -84,8 +84,8 @@ type Config struct {
 	// after 2 s.
 	OnStored func(Msg, Stored)
 
-	// CloseTimeout is how long Close waits until the broker has confirmed all published messages. 0 means 1 s. With a
-	// negative value Close does not wait.
+	// CloseTimeout is how long Close waits until the broker has confirmed all published messages. 0 means 1 s, or
+	// up to 5 s if the broker looks paused. With a negative value Close does not wait.
 	CloseTimeout time.Duration
 
 	// NoStandby closes a stale connection at once. Without it, the client keeps a stale connection open until it has
@@ -172,9 +172,6 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	if c.InboxPrefix == "" {
 		c.InboxPrefix = client.DefaultInboxPrefix
-	}
-	if c.CloseTimeout == 0 {
-		c.CloseTimeout = DefaultCloseTimeout
 	}
 	if c.Confirmed && c.KeepUnconfirmed == 0 {
 		c.KeepUnconfirmed = defaultKeep

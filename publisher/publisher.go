@@ -261,7 +261,7 @@ func (p *Publisher) Drain(ctx context.Context) error {
 }
 
 // Close waits until the broker has processed everything published, but not longer than Config.CloseTimeout, and then
-// closes the Publisher. Without a connection it does not wait. It returns an *UnsentError if messages are left. A
+// closes the Publisher. Without a connection it waits only for a paused broker. It returns an *UnsentError if messages are left. A
 // second Close returns nil. For a Publisher from [From], it is the same as the subscriber's Close.
 func (p *Publisher) Close() error {
 	if p.subscriber != nil {
@@ -270,13 +270,17 @@ func (p *Publisher) Close() error {
 	s := p.client.Status()
 	unfinished := s.Queued.Messages > 0 || s.Unconfirmed.Messages > 0 || p.receiverCheck != nil
 	connected := s.State == StateConnected || s.State == StateSuspect
-	if p.cfg.CloseTimeout > 0 && unfinished && connected {
-		ctx, cancel := context.WithTimeout(context.Background(), p.cfg.CloseTimeout)
+	began := time.Now()
+	if p.cfg.CloseTimeout >= 0 && unfinished && connected {
+		ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(p.cfg.CloseTimeout, DefaultCloseTimeout))
 		defer cancel()
 		_ = p.client.Barrier(ctx) // no error is lost: p.close returns the number of messages left
 		if p.receiverCheck != nil {
 			_ = p.receiverCheck.awaitResults(ctx)
 		}
+	}
+	if p.cfg.CloseTimeout == 0 {
+		p.client.AwaitPaused(context.Background(), began)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()

@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"errors"
+	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 )
 
 // The methods in this file wait until published messages have reached the server, or the kernel.
@@ -83,6 +85,27 @@ func (tx *sender) Settle(ctx context.Context) error {
 		return &connection.InterruptedError{Loss: tx.interruptedBy, Client: tx.cfg.Errors.Client}
 	}
 	return nil
+}
+
+// AwaitPaused is for Close. It waits while a server that looks paused has not confirmed the messages that were sent to it,
+// at most until liveness.MaxCloseWait after began.
+func (tx *sender) AwaitPaused(ctx context.Context, began time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, began.Add(liveness.MaxCloseWait))
+	defer cancel()
+	for ctx.Err() == nil && tx.dependsOnPaused() {
+		_ = tx.Barrier(ctx) // fails when the connection becomes stale; Close reports the messages that are left
+	}
+}
+
+func (tx *sender) dependsOnPaused() bool {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	c := tx.own
+	if c == nil || tx.closing || c.tracker.unconfirmed().Messages == 0 {
+		return false
+	}
+	state := liveness.Closing{Stale: c.stale.Load(), Asked: c.tracker.oldestPingAt(), RTT: c.tracker.path.MinRTT, TCP: c.TCP()}
+	return state.LooksPaused(time.Now())
 }
 
 // unconfirmedLost returns the messages that were sent on lost or stale connections, and not confirmed.

@@ -206,7 +206,8 @@ func (c Connector) SubscriberAt(ctx context.Context, name string, server client.
 func (c Connector) Publisher(ctx context.Context, name string) (p *publisher.Publisher, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(publisher.Event)) error {
 		p, err = publisher.Connect(ctx, c.url, publisher.Config{Name: cmp.Or(c.Name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
-			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
+			CloseTimeout: publisher.DefaultCloseTimeout, // Ctrl-C must not wait for a paused broker
+			Auth:         c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
 			Confirmed: c.Confirmed})
 		return err
 	})
