@@ -81,6 +81,25 @@ func TestShortIncident(t *testing.T) {
 	}
 }
 
+// The servers refuse clients without TLS or without the login, so each client needs both to have a result.
+func TestLabWithTLS(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	p := start(t, nil, "vigil-lab", "--tls", "--json", "--outage", "3s", "--mode", string(fault.Proxied))
+	status := p.status(t)
+	log := p.err.String()
+	if status != 0 && !busyMachine.MatchString(log) {
+		t.Fatalf("exit status %d, standard error: %s", status, log)
+	}
+	lines := p.out.lines()
+	if len(lines) != len(labRows) {
+		t.Fatalf("%d lines, want %d:\n%s", len(lines), len(labRows), &p.out)
+	}
+	for _, line := range lines {
+		checkLabKeys(t, []byte(line))
+	}
+}
+
 // checkLabKeys checks the keys of one object.
 func checkLabKeys(t *testing.T, line []byte) {
 	t.Helper()

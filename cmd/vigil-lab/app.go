@@ -85,6 +85,7 @@ func appCommand() *cobra.Command {
 		},
 	}
 	registerMode(cmd, &trial.Mode)
+	registerTLS(cmd, &trial.TLS)
 	registerJSON(cmd, &asJSON)
 	cmd.Flags().BoolVar(&trial.RollingRestart, "rolling-restart", false, "in place of the power loss, one step of a rolling restart: the server ends in lame duck mode, and starts again")
 	cmd.Flags().BoolVar(&trial.LeaderSurvives, "leader-survives", false, "another server leads the stream, the bucket and the consumers")

@@ -66,6 +66,7 @@ func incidentCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return runIncident(cmd.Context(), run, asJSON, svg) },
 	}
 	registerMode(cmd, &run.Mode)
+	registerTLS(cmd, &run.TLS)
 	registerJSON(cmd, &asJSON)
 	cmd.Flags().Var(cli.Time(&run.Outage, 0), "outage", "how long the host is away (default 12s)")
 	cmd.Flags().StringVar(&svg, "svg", "", "also write a chart to this file: what nats.go misses without and with the guard")

@@ -13,6 +13,11 @@ func registerMode(cmd *cobra.Command, mode *fault.Mode) {
 	cmd.Flags().StringVar((*string)(mode), "mode", "", "how to simulate the power loss: packets-dropped, or proxy, which needs no network namespaces (default packets-dropped if the kernel allows it)")
 }
 
+// registerTLS adds the flag --tls.
+func registerTLS(cmd *cobra.Command, withTLS *bool) {
+	cmd.Flags().BoolVar(withTLS, "tls", false, "the servers require TLS and a login from their clients")
+}
+
 // runInMode calls f with the wanted mode, or for "" with the best one that works here. If that is only the proxy, f also
 // gets the reason.
 func runInMode(want fault.Mode, f func(mode fault.Mode, reason error) error) error {

@@ -46,7 +46,7 @@ func (s *Stage) startCluster(ctx context.Context) error {
 	if !s.needsStream() {
 		return nil
 	}
-	if err := addStream(ctx, "nats://"+s.Servers[0].Addr(), clusterSize); err != nil {
+	if err := s.addStream(ctx, s.Servers[0], clusterSize); err != nil {
 		return err
 	}
 	// The first server will fail during the run. If it led the cluster or the stream, an election would follow. That takes

@@ -92,13 +92,11 @@ func joinNATS(name string, p JoinConfig, options ...nats.Option) (Client, error)
 
 // joinNATSWith is joinNATS with another function that subscribes.
 func joinNATSWith(subscribe func(*nats.Conn, nats.MsgHandler) error, name string, p JoinConfig, options ...nats.Option) (Client, error) {
-	tlsConfig, err := p.Security.ClientTLS()
+	secure, err := p.Security.NATSOptions()
 	if err != nil {
 		return nil, err
 	}
-	if tlsConfig != nil {
-		options = append(options, nats.Secure(tlsConfig))
-	}
+	options = append(options, secure...)
 	// All clients connect to the first server, which is the one that fails.
 	nc, err := connectNATS(p.Security.URL(p.Addr), append([]nats.Option{nats.Name(name), nats.DontRandomize()}, options...)...)
 	if err != nil {

@@ -55,7 +55,7 @@ func proxiedNATSContender() Contender {
 // for the client. The process ends when the host is removed.
 func (s *Stage) StartVigilProxy(ctx context.Context, c *ClientProcess) (err error) {
 	c.VigilProxy, err = fault.StartProcess(ctx, fault.Command{
-		Args: []string{VigilProxyCommand, s.Servers[0].Addr()}, Env: s.security().Env(), Host: c.Host, Stderr: c.Record.NewWriter(),
+		Args: []string{VigilProxyCommand, s.Servers[0].Addr()}, Env: s.Security().Env(), Host: c.Host, Stderr: c.Record.NewWriter(),
 	})
 	return err
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/nats-io/nats.go"
+
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -93,6 +95,15 @@ func (p Security) ClientTLS() (*tls.Config, error) {
 	return &tls.Config{RootCAs: roots, ServerName: certHost, MinVersion: tls.VersionTLS12}, nil
 }
 
+// NATSOptions returns the options that nats.go needs in addition to [Security.URL].
+func (p Security) NATSOptions() ([]nats.Option, error) {
+	config, err := p.ClientTLS()
+	if config == nil {
+		return nil, err
+	}
+	return []nats.Option{nats.Secure(config)}, nil
+}
+
 // serverTLS returns the TLS configuration of the broker.
 func (p Security) serverTLS() (*tls.Config, error) {
 	cert, err := tls.LoadX509KeyPair(p.file(certFile), p.file(keyFile))
@@ -104,6 +115,9 @@ func (p Security) serverTLS() (*tls.Config, error) {
 
 // securedSuffix is the end of the names of brokers that require a login and TLS.
 const securedSuffix = "-tls"
+
+// Secured returns the name of the same broker with a login and TLS. The routes of a cluster have neither.
+func Secured(broker string) string { return broker + securedSuffix }
 
 // Plain splits the name of a broker, such as "vigil-tls": name is "vigil", and secured is true because the broker requires
 // a login and TLS.

@@ -264,19 +264,25 @@ func serveNATSServer(host string, port int, secure *tls.Config, o ServeOptions) 
 }
 
 // AddStream adds a stream that stores the feed's messages. The broker must have been started with [ServeOptions.Store].
-func AddStream(url string) error { return addStream(context.Background(), url, 1) }
+func AddStream(url string) error {
+	return addStream(context.Background(), "", strings.TrimPrefix(url, "nats://"), 1)
+}
 
 // addStream adds a stream for the feed's messages, with the given number of copies in a cluster. It tries for up to
 // 20 s, because a new cluster needs some seconds until it has a leader.
-func addStream(ctx context.Context, url string, replicas int) error {
-	nc, err := nats.Connect(url, nats.Timeout(StartTimeout))
+func addStream(ctx context.Context, security Security, addr string, replicas int) error {
+	options, err := security.NATSOptions()
 	if err != nil {
-		return fmt.Errorf("lab: add stream on %s: %w", url, err)
+		return err
+	}
+	nc, err := nats.Connect(security.URL(addr), append(options, nats.Timeout(StartTimeout))...)
+	if err != nil {
+		return fmt.Errorf("lab: add stream on %s: %w", addr, err)
 	}
 	defer nc.Close()
 	js, err := jetstream.New(nc)
 	if err != nil {
-		return fmt.Errorf("lab: add stream on %s: %w", url, err)
+		return fmt.Errorf("lab: add stream on %s: %w", addr, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*StartTimeout)
 	defer cancel()
@@ -290,7 +296,7 @@ func addStream(ctx context.Context, url string, replicas int) error {
 			return nil
 		}
 		if fault.Wait(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("lab: add stream on %s: %w", url, err)
+			return fmt.Errorf("lab: add stream on %s: %w", addr, err)
 		}
 	}
 }

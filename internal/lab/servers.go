@@ -31,7 +31,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 // NumServers returns how many servers the stage has.
 func (s *Stage) NumServers() int {
 	switch {
-	case s.Broker == NATSCluster:
+	case s.isCluster():
 		return clusterSize
 	case s.Pair:
 		return 2
@@ -48,7 +48,7 @@ func (s *Stage) StartServers(ctx context.Context) error {
 			return err
 		}
 	}
-	if s.Broker == NATSCluster {
+	if s.isCluster() {
 		return s.startCluster(ctx)
 	}
 	name, _ := Plain(s.Broker)
@@ -61,12 +61,17 @@ func (s *Stage) StartServers(ctx context.Context) error {
 			return err
 		}
 		if s.needsStream() {
-			if err := AddStream("nats://" + server.Addr()); err != nil {
+			if err := s.addStream(ctx, server, 1); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// addStream adds the stream for the feed's messages, with the given number of copies.
+func (s *Stage) addStream(ctx context.Context, server *Server, replicas int) error {
+	return addStream(ctx, s.Security(), server.Addr(), replicas)
 }
 
 // newServer makes a host for a server of the named broker, and does not start the server.
@@ -78,7 +83,7 @@ func (s *Stage) newServer(ctx context.Context, broker string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := &Server{site: site, command: fault.Command{Args: []string{ServeCommand, broker, fault.AddrPlaceholder}, Env: s.security().Env()}}
+	server := &Server{site: site, command: fault.Command{Args: []string{ServeCommand, broker, fault.AddrPlaceholder}, Env: s.Security().Env()}}
 	s.Servers = append(s.Servers, server)
 	if s.Hosts.Mode == fault.PacketsDropped {
 		if server.Host, err = site.Host(); err != nil {

@@ -17,7 +17,7 @@ import (
 type Stage struct {
 	// Fixed after construction.
 	Hosts  *Hosts
-	Broker string // such as [Vigil], [NATSCluster] or [VigilSecured]
+	Broker string // such as [Vigil], [NATSCluster], or a result of [Secured]
 	// Pair adds a second server of the same kind, which is not in a cluster with the first one. The clients know its
 	// address. The feed continues there when the first server fails.
 	Pair    bool
@@ -75,14 +75,14 @@ func (s *Stage) Start(ctx context.Context) error {
 		return err
 	}
 	feedAddr := s.Servers[0].Addr()
-	if s.Broker == NATSCluster {
+	if s.isCluster() {
 		feedAddr = s.Servers[1].Addr() // the first server will fail
 	}
 	// The feed publishes unacknowledged messages again only if all clients read the stream. Other subscribers would
 	// receive these messages late, or twice.
 	stored := !slices.ContainsFunc(s.Clients, func(c Contender) bool { return !c.Streams })
-	s.Feed = &Feed{Addr: feedAddr, Security: s.security(), Interval: s.Interval, Size: s.Size, Stored: stored}
-	s.Receiver = &Receiver{Addr: feedAddr, Security: s.security()}
+	s.Feed = &Feed{Addr: feedAddr, Security: s.Security(), Interval: s.Interval, Size: s.Size, Stored: stored}
+	s.Receiver = &Receiver{Addr: feedAddr, Security: s.Security()}
 	if err := s.connectFeed(ctx); err != nil {
 		return err
 	}
@@ -103,8 +103,13 @@ func (s *Stage) needsStream() bool {
 	return s.JetStream || slices.ContainsFunc(s.Clients, func(c Contender) bool { return c.Streams })
 }
 
-// security returns the certificates for the broker, or "" if it requires none. They are in s.Dir.
-func (s *Stage) security() Security {
+func (s *Stage) isCluster() bool {
+	name, _ := Plain(s.Broker)
+	return name == NATSCluster
+}
+
+// Security returns the certificates for the broker, or "" if it requires none. They are in s.Dir.
+func (s *Stage) Security() Security {
 	if _, secured := Plain(s.Broker); !secured {
 		return ""
 	}
@@ -113,7 +118,7 @@ func (s *Stage) security() Security {
 
 // Login returns the login for the broker. Both strings are empty if it requires none.
 func (s *Stage) Login() (user, password string) {
-	if s.security() == "" {
+	if s.Security() == "" {
 		return "", ""
 	}
 	return loginUser, loginPassword
@@ -157,7 +162,7 @@ func (s *Stage) startClient(ctx context.Context, c *ClientProcess) (err error) {
 	if s.Pair {
 		addrs += "," + s.Servers[1].Addr()
 	}
-	command := fault.Command{Args: []string{ContendCommand, c.Name, addrs}, Env: s.security().Env(), Host: c.Host, Stderr: c.Record}
+	command := fault.Command{Args: []string{ContendCommand, c.Name, addrs}, Env: s.Security().Env(), Host: c.Host, Stderr: c.Record}
 	if s.PublishEvery > 0 {
 		command.Args = append(command.Args, c.PublishesTo(), s.PublishEvery.String())
 	}

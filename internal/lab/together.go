@@ -17,6 +17,9 @@ func PlayTogether(ctx context.Context, mode fault.Mode, stages []*Stage) (err er
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if _, err := NewSecurity(dir); err != nil {
+		return err
+	}
 	defer func() { err = errors.Join(err, fault.Each(stages, (*Stage).Close)) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -26,11 +26,13 @@ const (
 
 // cluster has all that the contenders share. It does not change once they have connected.
 type cluster struct {
-	servers []*lab.Server
-	conns   []*nats.Conn
-	proxies []*fault.Process
-	partner jetstream.JetStream
-	leader  string // name of the server that must lead all streams and consumers
+	servers  []*lab.Server
+	security lab.Security
+	login    nats.Option // empty without TLS
+	conns    []*nats.Conn
+	proxies  []*fault.Process
+	partner  jetstream.JetStream
+	leader   string // name of the server that must lead all streams and consumers
 }
 
 // addrsFrom returns the addresses of all servers, beginning with the one with this index.
@@ -49,12 +51,16 @@ var errOtherServer = errors.New("only another server has answered")
 // connect connects to the server with this index. The client knows the others, too.
 func (c *cluster) connect(ctx context.Context, server int, options ...nats.Option) (nc *nats.Conn, err error) {
 	addrs := c.addrsFrom(server)
-	options = append([]nats.Option{nats.DontRandomize(), quiet}, options...)
+	secure, err := c.security.NATSOptions()
+	if err != nil {
+		return nil, err
+	}
+	options = slices.Concat([]nats.Option{nats.DontRandomize(), quiet, c.login}, secure, options)
 	err = retry(ctx, "connect to "+addrs[0], func(context.Context) error {
 		if nc, err = nats.Connect(strings.Join(addrs, ","), options...); err != nil {
 			return err
 		}
-		if nc.ConnectedUrl() != "nats://"+addrs[0] {
+		if nc.ConnectedAddr() != addrs[0] {
 			nc.Close()
 			return errOtherServer
 		}
@@ -70,8 +76,8 @@ func (c *cluster) connectThroughProxy(ctx context.Context, server int, options .
 	if err != nil {
 		return nil, err
 	}
-	command := fault.Command{Args: []string{lab.VigilProxyCommand, strings.Join(c.addrsFrom(server), ",")}}
-	options = append([]nats.Option{quiet}, options...)
+	command := fault.Command{Args: []string{lab.VigilProxyCommand, strings.Join(c.addrsFrom(server), ",")}, Env: c.security.Env()}
+	options = append([]nats.Option{quiet, c.login}, options...)
 	// Each attempt has a new proxy, because a proxy avoids a server that was too slow once.
 	err = retry(ctx, "connect through a proxy to "+name, func(context.Context) error {
 		starting, cancel := context.WithTimeout(ctx, lab.StartTimeout)

@@ -26,6 +26,9 @@ func (t Trial) About(reason error) string {
 	}
 	about := fmt.Sprintf("An application uses a cluster of three nats-servers. %s %s leads the stream, the bucket and the consumers. "+
 		"Each activity has %d messages or calls a second, and a call may take %v.", event, leader, time.Second/t.Interval, t.Deadline)
+	if t.TLS {
+		about += " The clients use TLS, and log in."
+	}
 	if t.Mode != fault.Proxied || t.RollingRestart {
 		return about
 	}

@@ -21,6 +21,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 )
@@ -39,6 +41,9 @@ type Trial struct {
 	Interval time.Duration
 	// Deadline limits each call, and the wait for the last items. 0 means 15 s, which is enough for an election.
 	Deadline time.Duration
+	// TLS makes the servers require TLS and a login from their clients. Behind "vigil proxy", the proxy makes the TLS
+	// connection, and the application logs in.
+	TLS bool
 }
 
 // healthy is how long items are sent before the fault.
@@ -74,6 +79,12 @@ func (t Trial) Run(ctx context.Context) (results []Result, err error) {
 	}
 	defer os.RemoveAll(dir)
 	stage := &lab.Stage{Hosts: &lab.Hosts{Mode: t.Mode}, Broker: lab.NATSCluster, JetStream: true, LameDuck: t.RollingRestart, Dir: dir}
+	if t.TLS {
+		stage.Broker = lab.Secured(stage.Broker)
+		if _, err := lab.NewSecurity(dir); err != nil {
+			return nil, err
+		}
+	}
 	defer func() { err = errors.Join(err, stage.Close()) }()
 	if results, err = t.withDefaults().runOn(ctx, stage); err != nil {
 		return nil, fmt.Errorf("lab: app: %w", cmp.Or(context.Cause(ctx), err))
@@ -87,7 +98,7 @@ func (t Trial) runOn(ctx context.Context, stage *lab.Stage) ([]Result, error) {
 	}
 	var senders sync.WaitGroup
 	defer senders.Wait() // after the connections are closed, which ends a blocked Publish
-	c := &cluster{servers: stage.Servers}
+	c := &cluster{servers: stage.Servers, security: stage.Security(), login: nats.UserInfo(stage.Login())}
 	defer c.closeConnections()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

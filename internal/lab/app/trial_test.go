@@ -14,7 +14,19 @@ import (
 // The run is too short for a failover. It only shows that all parts start and end.
 func TestShortTrial(t *testing.T) {
 	testenv.NeedAll(t)
-	results, err := Trial{Mode: fault.Proxied, LeaderSurvives: true, Window: time.Second, Deadline: time.Second}.Run(t.Context())
+	t.Parallel()
+	checkShortTrial(t, false)
+}
+
+// The servers refuse clients without TLS or without the login, so each contender needs both to start.
+func TestShortTrialWithTLS(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	checkShortTrial(t, true)
+}
+
+func checkShortTrial(t *testing.T, withTLS bool) {
+	results, err := Trial{Mode: fault.Proxied, TLS: withTLS, LeaderSurvives: true, Window: time.Second, Deadline: time.Second}.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,6 +31,8 @@ type Incident struct {
 	After time.Duration
 	// Interval is the time between two published messages. 0 means 5 ms.
 	Interval time.Duration
+	// TLS makes the servers require TLS and a login from their clients.
+	TLS bool
 }
 
 func (i Incident) withDefaults() Incident {
@@ -104,7 +106,11 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		clients := slices.DeleteFunc(clientsOf(broker), func(c lab.Contender) bool { return c.Streams })
 		streamClients := slices.DeleteFunc(clientsOf(broker), func(c lab.Contender) bool { return !c.Streams })
 		servers := serversOf(broker)
-		stages = append(stages, &lab.Stage{Broker: servers, Pair: servers != lab.NATSCluster, Clients: clients, Interval: i.Interval, Fault: powerLoss},
+		isPair := servers != lab.NATSCluster
+		if i.TLS {
+			servers = lab.Secured(servers)
+		}
+		stages = append(stages, &lab.Stage{Broker: servers, Pair: isPair, Clients: clients, Interval: i.Interval, Fault: powerLoss},
 			&lab.Stage{Broker: servers, Clients: streamClients, Interval: i.Interval, Fault: powerLoss})
 	}
 	if err := lab.PlayTogether(ctx, i.Mode, stages); err != nil {

@@ -35,6 +35,9 @@ func (i Incident) About(reason error) string {
 	i = i.withDefaults()
 	about := fmt.Sprintf("The host of the subscribers' server loses power for %g s, while %d messages a second are published. nats-server runs as a cluster of three, with the publisher at another server. With Vigil's broker, the publisher continues at once on a second one, whose address the clients know.",
 		i.Outage.Seconds(), time.Second/i.Interval)
+	if i.TLS {
+		about += " The clients use TLS, and log in."
+	}
 	switch {
 	case reason != nil:
 		about += fmt.Sprintf(" Packets cannot be dropped here (%s), so a proxy simulates the power loss: %s", strings.ReplaceAll(reason.Error(), "\n", "; "), fault.Proxied.Limits())
