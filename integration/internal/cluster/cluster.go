@@ -1,4 +1,4 @@
-// Package cluster runs three nats-server processes for a test, each on a host of package fault.
+// Package cluster runs nats-server processes for a test, each on a host of package fault.
 package cluster
 
 import (
@@ -15,6 +15,7 @@ import (
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 const (
@@ -44,7 +45,7 @@ type Server struct {
 	Host    *fault.Host
 	Process *fault.Process // replaced by Start
 	// Local is a client on the server's own host: faults of the network do not separate the two. It reconnects after a
-	// restart, and buffers nothing meanwhile.
+	// restart, and buffers nothing meanwhile. It needs no TLS.
 	Local *nats.Conn
 
 	t   *testing.T
@@ -52,7 +53,13 @@ type Server struct {
 }
 
 // Start starts a cluster, which ends with the test. settings is added to the block "cluster" of each configuration.
-func Start(t *testing.T, settings string) (c Cluster) {
+func Start(t *testing.T, settings string) Cluster {
+	t.Helper()
+	return StartWithTLS(t, settings, nil)
+}
+
+// StartWithTLS is like Start, but the servers require TLS from clients, with certificates from ca. A nil ca means no TLS.
+func StartWithTLS(t *testing.T, settings string, ca *pki.Authority) (c Cluster) {
 	t.Helper()
 	var routes []string
 	for i := range c {
@@ -61,20 +68,36 @@ func Start(t *testing.T, settings string) (c Cluster) {
 	}
 	// The servers have no names. After a power loss, the others would refuse the same name until its old routes have ended.
 	for _, s := range c {
-		config := fmt.Sprintf(`
-			listen: "%s:%d"
+		s.startFirst(ca, fmt.Sprintf(`
 			cluster {
 				name: test
 				listen: "%s:%d"
 				routes: [%s]
 				%s
-			}`, s.Host.Addr(), ClientPort, s.Host.Addr(), RoutePort, strings.Join(routes, ","), settings)
-		testenv.Must(t, os.WriteFile(s.dir+configFile, []byte(config), 0o600))
-		s.Start()
-		s.connectLocal()
+			}`, s.Host.Addr(), RoutePort, strings.Join(routes, ","), settings))
 	}
 	c.AwaitRoutes()
 	return c
+}
+
+// StartSingle starts a server that is in no cluster. ca is as for StartWithTLS.
+func StartSingle(t *testing.T, ca *pki.Authority) *Server {
+	t.Helper()
+	s := newServer(t)
+	s.startFirst(ca, "")
+	return s
+}
+
+// startFirst writes the configuration, starts the server, and connects Local.
+func (s *Server) startFirst(ca *pki.Authority, clusterBlock string) {
+	config := fmt.Sprintf("listen: %q\n%s\n", s.Addr(), clusterBlock)
+	if ca != nil {
+		certFile, keyFile := ca.Write(ca.Issue(s.Host.Addr().String()))
+		config += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", certFile, keyFile)
+	}
+	testenv.Must(s.t, os.WriteFile(s.dir+configFile, []byte(config), 0o600))
+	s.Start()
+	s.connectLocal()
 }
 
 func newServer(t *testing.T) *Server {
@@ -107,8 +130,11 @@ func (s *Server) Start() {
 	testenv.Must(s.t, err)
 }
 
-// URL returns the address for clients.
-func (s *Server) URL() string { return fmt.Sprintf("nats://%s:%d", s.Host.Addr(), ClientPort) }
+// Addr returns the host and the port for clients.
+func (s *Server) Addr() string { return fmt.Sprintf("%s:%d", s.Host.Addr(), ClientPort) }
+
+// URL returns the URL for clients.
+func (s *Server) URL() string { return "nats://" + s.Addr() }
 
 // State returns the connections of the server, which must be running.
 func (s *Server) State() (state State) {
