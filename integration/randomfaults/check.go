@@ -21,7 +21,7 @@ const (
 	ruleOrder     rule = "the messages of a publisher stay in order"
 	ruleCount     rule = "the count of equal messages is off by at most their rate times the lag between the lines"
 	ruleEnd       rule = "MaxMessages, Unsubscribe and Drain end a subscription"
-	ruleRecovery  rule = "after the faults, a client receives from all servers, and is protected again"
+	ruleRecovery  rule = "after the faults, a client works with all servers, and is protected again"
 	ruleNoLeak    rule = "no connection is left over"
 )
 
@@ -139,7 +139,7 @@ func (c checker) checkCount() {
 // ruleAgainstLoss returns the rule that the client breaks if it misses m. Protection counts only for the lasting
 // subscription, because a short one may have begun during the fault.
 func (c checker) ruleAgainstLoss(m message, isLasting bool) rule {
-	arrival := m.at + 100*time.Millisecond + 2*c.lag // the latest one without a fault
+	arrival := m.at + c.transit()
 	cause := c.lastFaultBefore(arrival)
 	isInWindow := func(extension time.Duration) bool {
 		return slices.ContainsFunc(c.client.windows, func(w window) bool { return w.from <= arrival && m.at <= w.to+extension })
@@ -161,6 +161,9 @@ func (c checker) ruleAgainstLoss(m message, isLasting bool) rule {
 	}
 	return ruleReported
 }
+
+// transit returns the longest time that a message needs without a fault.
+func (h history) transit() time.Duration { return 100*time.Millisecond + 2*h.lag }
 
 // lastFaultBefore returns the zero value before the first fault.
 func (h history) lastFaultBefore(at time.Duration) (last appliedFault) {

@@ -71,14 +71,19 @@ func TestRules(t *testing.T) {
 		for _, change := range c.changes {
 			change(e)
 		}
-		found := check(e.history, e.observation)
-		if c.want != noRule && len(found[c.want]) == 0 {
-			t.Errorf("%s: no violation of %q", c.name, c.want)
-		}
-		delete(found, c.want)
-		if len(found) > 0 {
-			t.Errorf("%s: unexpected %q", c.name, found)
-		}
+		wantOnly(t, c.name, check(e.history, e.observation), c.want)
+	}
+}
+
+// wantOnly checks that found has a violation of want, and of no other rule.
+func wantOnly(t *testing.T, name string, found violations, want rule) {
+	t.Helper()
+	if want != noRule && len(found[want]) == 0 {
+		t.Errorf("%s: no violation of %q", name, want)
+	}
+	delete(found, want)
+	if len(found) > 0 {
+		t.Errorf("%s: unexpected %q", name, found)
 	}
 }
 

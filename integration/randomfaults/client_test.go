@@ -34,7 +34,7 @@ type client struct {
 // newClient connects to server 0, and makes the lasting subscription.
 func newClient(r *run, kind clientKind) *client {
 	c := &client{run: r, kind: kind, prefix: "to." + string(kind), seen: observation{kind: kind}}
-	c.library = connect(r.t, kind, r.servers[0].URL(), c.handleEvent)
+	c.library = connect(r.t, kind, r.servers[0].URL(), r.tls, c.handleEvent)
 	r.t.Cleanup(c.close)
 	_, err := c.subscribe(c.subject(), 0, func(data []byte) {
 		r.awaitHandlers()

@@ -1,5 +1,7 @@
 // Package randomfaults applies random faults to a cluster of three nats-server processes. It checks what five of Vigil's
 // subscribers receive and report, by the rules in check.go. Plain nats.go runs with them: its results are only logged.
+// It also checks Vigil's publisher and a publisher with the guard, by the rules in check_publisher.go. In half of the
+// schedules, all these clients use TLS.
 //
 //	VIGIL_TEST=long go test -timeout 1h ./integration/randomfaults                 200 schedules
 //	VIGIL_TEST=long go test -v ./integration/randomfaults -seeds 17                one, with all events
@@ -9,5 +11,5 @@
 // nor the servers that the clients choose. So repeat a failed seed with -count. The rules depend on real time, and need a
 // quiet machine. Goroutines that are left over fail the package, after all seeds.
 //
-// Each client has one lasting subscription. In some schedules, short subscriptions begin and end meanwhile.
+// Each subscriber has one lasting subscription. In some schedules, short subscriptions begin and end meanwhile.
 package randomfaults

@@ -2,6 +2,7 @@ package randomfaults
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"vigil/connection"
@@ -42,12 +43,24 @@ func (r *run) apply(planned plannedFault) appliedFault {
 
 // serverFor returns the server that the target of f uses now, or server 0 if it lacks that line.
 func (r *run) serverFor(f plannedFault) int {
-	status := r.clients[slices.Index(clientKinds, f.target)].status()
+	status := r.statusOf(f.target)
 	url := status.Server
 	if f.atSecondLine {
 		url = status.SecondLine
 	}
-	return max(0, slices.IndexFunc(r.servers[:], func(s *cluster.Server) bool { return s.URL() == url }))
+	return max(0, r.serverAt(url))
+}
+
+func (r *run) statusOf(kind clientKind) connection.Status {
+	if i := slices.Index(publisherKinds, kind); i >= 0 {
+		return r.senders[i].status()
+	}
+	return r.clients[slices.Index(subscriberKinds, kind)].status()
+}
+
+// serverAt returns the index of the server with this URL, whatever its scheme is, or -1.
+func (r *run) serverAt(url string) int {
+	return slices.IndexFunc(r.servers[:], func(s *cluster.Server) bool { return strings.HasSuffix(url, "//"+s.Addr()) })
 }
 
 func (r *run) begin(f appliedFault) error {

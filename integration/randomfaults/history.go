@@ -25,7 +25,7 @@ type message struct {
 	isUnsure bool // its server was about to end, or had no routes yet
 }
 
-// observation has the facts about one client.
+// observation has the facts about one subscriber.
 type observation struct {
 	kind             clientKind
 	lasting          reception
@@ -47,3 +47,30 @@ type reception struct {
 
 // window is a deaf window.
 type window struct{ from, to time.Duration }
+
+// publication has the facts about one publisher. Its messages are the numbers from 0.
+type publication struct {
+	kind     clientKind
+	sent     []attempt   // by number
+	arrivals [][]arrival // by server: what a subscriber on that server's host has received, in order
+	resumes  []resume    // in order
+	problem  string      // why the publisher has not recovered, or ""
+}
+
+// attempt is a call of Publish.
+type attempt struct {
+	at        time.Duration // before the call
+	hasFailed bool
+}
+
+type arrival struct {
+	number int
+	at     time.Duration
+}
+
+// resume is an EventResumed.
+type resume struct {
+	at          time.Duration
+	from, to    int // servers
+	unconfirmed int // messages
+}

@@ -2,6 +2,7 @@ package randomfaults
 
 import (
 	"context"
+	"crypto/tls"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -26,20 +27,28 @@ type subscription struct {
 	hasEnded           func() bool
 }
 
-// connect connects with default timeouts. The client learns the other servers from the one at url.
-func connect(t *testing.T, kind clientKind, url string, onEvent func(connection.Event)) library {
+// connect connects with default timeouts. The client learns the other servers from the one at url. secure may be nil.
+func connect(t *testing.T, kind clientKind, url string, secure *tls.Config, onEvent func(connection.Event)) library {
 	if !kind.usesNATSGo() {
-		s, err := subscriber.Connect(t.Context(), url, subscriber.Config{Name: string(kind), OnEvent: onEvent, NoSecondLine: kind == noSecondLine})
+		s, err := subscriber.Connect(t.Context(), url, subscriber.Config{Name: string(kind), TLS: secure, OnEvent: onEvent, NoSecondLine: kind == noSecondLine})
 		testenv.Must(t, err)
 		return vigilLibrary{kind, s}
 	}
+	return natsLibrary{kind, connectNATS(t, kind, url, secure, onEvent)}
+}
+
+// connectNATS is connect for the kinds that use nats.go.
+func connectNATS(t *testing.T, kind clientKind, url string, secure *tls.Config, onEvent func(connection.Event)) *nats.Conn {
 	options := []nats.Option{nats.Name(string(kind)), nats.MaxReconnects(-1), nats.ErrorHandler(cluster.IgnoreError)}
+	if secure != nil {
+		options = append(options, nats.Secure(secure))
+	}
 	if kind != plainNATS {
 		options = append(options, guard.Option(guard.Config{OnEvent: onEvent}))
 	}
 	nc, err := nats.Connect(url, options...)
 	testenv.Must(t, err)
-	return natsLibrary{kind, nc}
+	return nc
 }
 
 type vigilLibrary struct {

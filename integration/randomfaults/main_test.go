@@ -28,9 +28,13 @@ func TestRandomFaults(t *testing.T) {
 			s := newSchedule(uint64(seed), cluster.Size)
 			s.faults = selectFaults(s.faults, parseNumbers(t, *faultsFlag))
 			t.Log(s)
-			h, observations := play(t, s)
+			h, observations, publications := play(t, s)
 			for _, o := range observations {
 				report(t, o.kind, check(h, o))
+			}
+			for _, p := range publications {
+				t.Logf("%s: %d sent, %d lost", p.kind, len(p.sent), len(p.lost()))
+				report(t, p.kind, checkPublisher(h, p))
 			}
 			if t.Failed() {
 				t.Logf("repeat with: VIGIL_TEST=long go test ./integration/randomfaults -seeds %d -faults %s", seed, *faultsFlag)

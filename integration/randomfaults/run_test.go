@@ -2,6 +2,7 @@ package randomfaults
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // recoveryTimeout is the time that a client gets to end a subscription, or to recover from the faults. It allows for
@@ -28,7 +30,9 @@ type run struct {
 	t       *testing.T
 	start   time.Time
 	servers cluster.Cluster
-	clients []*client // in the order of clientKinds
+	tls     *tls.Config // of the clients; nil without TLS
+	clients []*client   // in the order of subscriberKinds
+	senders []*sender   // in the order of publisherKinds
 
 	isDown    [cluster.Size]atomic.Bool // the server may lose the messages of its publisher
 	slowUntil atomic.Int64              // handlers block until this time
@@ -37,9 +41,10 @@ type run struct {
 	transcript strings.Builder // guarded by mu; t.Log would panic for an event after the end of the test
 }
 
-func play(t *testing.T, s schedule) (history, []observation) {
+func play(t *testing.T, s schedule) (history, []observation, []publication) {
 	r, h := newRun(t, s), history{schedule: s}
 	stopPublishing := background(t, func(ctx context.Context) { h.sent = r.publish(ctx) })
+	stopSenders := background(t, r.runSenders)
 	stopShortSubs := background(t, r.makeShortSubs)
 	time.Sleep(time.Second)
 	for _, f := range s.faults {
@@ -59,6 +64,7 @@ func play(t *testing.T, s schedule) (history, []observation) {
 	}
 	time.Sleep(time.Second) // the last deaf windows end
 	stopPublishing()
+	stopSenders()
 
 	var observations []observation
 	for _, c := range r.clients {
@@ -67,12 +73,23 @@ func play(t *testing.T, s schedule) (history, []observation) {
 		}
 		observations = append(observations, c.snapshot())
 	}
-	return h, observations
+	var publications []publication
+	for _, s := range r.senders {
+		publications = append(publications, s.finish())
+	}
+	return h, observations, publications
 }
 
 // newRun starts the cluster and the clients, and waits until these are ready.
 func newRun(t *testing.T, s schedule) *run {
-	r := &run{schedule: s, t: t, servers: cluster.Start(t, ""), start: time.Now()}
+	r := &run{schedule: s, t: t}
+	var ca *pki.Authority
+	if s.hasTLS {
+		ca = pki.New(t)
+		r.tls = ca.Client()
+	}
+	r.servers = cluster.StartWithTLS(t, "", ca)
+	r.start = time.Now()
 	t.Cleanup(r.printTranscript)
 	for i, server := range r.servers {
 		r.logf("server %d is %s", i, server.URL())
@@ -82,8 +99,11 @@ func newRun(t *testing.T, s schedule) *run {
 			testenv.Must(t, err)
 		}
 	}
-	for _, kind := range clientKinds {
+	for _, kind := range subscriberKinds {
 		r.clients = append(r.clients, newClient(r, kind))
+	}
+	for _, kind := range publisherKinds {
+		r.senders = append(r.senders, newSender(r, kind))
 	}
 	time.Sleep(time.Second) // no event shows that all servers have the subscriptions
 	for _, c := range r.clients {
@@ -119,6 +139,15 @@ func (r *run) makeShortSubs(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, c := range r.clients {
 		all.Go(func() { c.makeShortSubs(ctx, rand.New(rand.NewPCG(r.seed, 1))) })
+	}
+	all.Wait()
+}
+
+// runSenders gives each sender a goroutine, because Publish may block. It returns when ctx has ended.
+func (r *run) runSenders(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, s := range r.senders {
+		all.Go(func() { s.sendUntilDone(ctx) })
 	}
 	all.Wait()
 }

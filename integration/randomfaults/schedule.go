@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// clientKind is a way to subscribe.
+// clientKind is a way to subscribe or to publish.
 type clientKind string
 
 const (
@@ -18,9 +18,15 @@ const (
 	byDefault      clientKind = "default"
 	noSecondLine   clientKind = "NoSecondLine"
 	redundant      clientKind = "Redundant"
+
+	ownPublisher     clientKind = "publisher"
+	guardedPublisher clientKind = "guarded publisher"
 )
 
-var clientKinds = []clientKind{plainNATS, guarded, guardSubscribe, byDefault, noSecondLine, redundant}
+var (
+	subscriberKinds = []clientKind{plainNATS, guarded, guardSubscribe, byDefault, noSecondLine, redundant}
+	publisherKinds  = []clientKind{ownPublisher, guardedPublisher}
+)
 
 func (k clientKind) usesNATSGo() bool  { return k == plainNATS || k == guarded || k == guardSubscribe }
 func (k clientKind) hasTwoLines() bool { return k == guardSubscribe || k == redundant }
@@ -86,17 +92,18 @@ func (f plannedFault) String() string {
 type schedule struct {
 	seed          uint64
 	load          load
-	publishers    []int // their servers
+	publishers    []int // the servers whose local clients publish to the subscribers
 	distantServer int
 	lag           time.Duration // of distantServer, in each direction
 	hasBystanders bool          // other subscribers make all messages cross all routes
 	hasShortSubs  bool
+	hasTLS        bool // between clients and servers
 	faults        []plannedFault
 }
 
 func (s schedule) String() string {
-	text := fmt.Sprintf("seed %d: load %q at servers %v, lag %v at server %d, bystanders %v, short subscriptions %v",
-		s.seed, s.load, s.publishers, s.lag, s.distantServer, s.hasBystanders, s.hasShortSubs)
+	text := fmt.Sprintf("seed %d: load %q at servers %v, lag %v at server %d, bystanders %v, short subscriptions %v, TLS %v",
+		s.seed, s.load, s.publishers, s.lag, s.distantServer, s.hasBystanders, s.hasShortSubs, s.hasTLS)
 	for _, f := range s.faults {
 		text += "\n\t" + f.String()
 	}
@@ -117,6 +124,7 @@ func newSchedule(seed uint64, servers int) schedule {
 	for range oneOf(r, 2, 3) {
 		s.faults = append(s.faults, newFault(r))
 	}
+	s.hasTLS = oneOf(r, true, false)
 	return s
 }
 
@@ -124,7 +132,7 @@ func newFault(r *rand.Rand) plannedFault {
 	f := plannedFault{
 		kind: oneOf(r, powerLoss, powerLoss, powerLoss, kill, kill, lameDuck, pause, pause, pause, isolation, isolation,
 			cutClients, cutToServer, cutFromServer, cutRoutes, delay, slowHandlers),
-		target: oneOf(r, guarded, byDefault, guardSubscribe, guardSubscribe, redundant, redundant),
+		target: oneOf(r, guarded, byDefault, guardSubscribe, guardSubscribe, redundant, redundant, ownPublisher, guardedPublisher),
 		wait:   upTo(r, 3*time.Second),
 		length: upTo(r, oneOf(r, 2*time.Second, 4*time.Second, 8*time.Second)),
 	}
