@@ -102,12 +102,14 @@ func (s *scene) cut(direction fault.Direction) { testenv.Must(s.t, s.first.Host.
 func (s *scene) heal()                         { testenv.Must(s.t, s.first.Host.Heal()) }
 
 func (s *scene) publishUntil(isDone func() bool) {
+	ticker := time.NewTicker(s.interval)
+	defer ticker.Stop()
 	for began := time.Now(); !isDone(); s.sent++ {
 		if time.Since(began) > testenv.Patience {
 			s.t.Fatalf("no end after these events:\n%s", s.report().Events)
 		}
 		s.call("Publish", s.sent, nil)
-		time.Sleep(s.interval)
+		<-ticker.C
 	}
 }
 

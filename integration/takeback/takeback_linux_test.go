@@ -39,13 +39,13 @@ func TestCapabilitiesAreDetected(t *testing.T) {
 // Nothing is published before the cut. So the unconfirmed messages are exactly the lost ones.
 func TestPowerLoss(t *testing.T) {
 	t.Parallel()
-	forEach(t, []clientKind{guarded, resending, ownClient, ownClientTLS}, func(t *testing.T, kind clientKind, s *scene) {
+	forEach(t, []clientKind{guarded, guardedTLS, resending, ownClient, ownClientTLS}, func(t *testing.T, kind clientKind, s *scene) {
 		s.cut(fault.Both)
 		o := s.finish()
 		if o.lost != o.Unconfirmed {
 			t.Error("the unconfirmed messages are not the lost ones")
 		}
-		if o.TakenBack == 0 {
+		if o.TakenBack == 0 && kind != guardedTLS { // the guard is beneath TLS, and cannot take messages back
 			t.Error("no message was taken back")
 		}
 		if kind == resending && o.lost > 0 {
@@ -60,8 +60,7 @@ func TestLossAtFiveMessagesASecond(t *testing.T) {
 	t.Parallel()
 	forEach(t, []clientKind{guarded, ownClient, ownClientTLS}, func(t *testing.T, _ clientKind, s *scene) {
 		s.interval = 200 * time.Millisecond
-		s.publishFor(2 * time.Second)
-		time.Sleep(rand.N(s.interval))
+		s.publishFor(2*time.Second + rand.N(time.Second)) // the cut begins at any moment between two PINGs
 		s.cut(fault.Both)
 		o := s.finish()
 		if o.lost > 3 {
