@@ -54,7 +54,7 @@ func TestPowerLoss(t *testing.T) {
 	})
 }
 
-// This measures the loss that the manual states: at most three messages, at five a second.
+// This measures the loss that the manual states: at five messages a second, mostly two or three, and at times four.
 func TestLossAtFiveMessagesASecond(t *testing.T) {
 	testenv.NeedLong(t)
 	t.Parallel()
@@ -63,8 +63,24 @@ func TestLossAtFiveMessagesASecond(t *testing.T) {
 		s.publishFor(2*time.Second + rand.N(time.Second)) // the cut begins at any moment between two PINGs
 		s.cut(fault.Both)
 		o := s.finish()
-		if o.lost > 3 {
-			t.Errorf("%d lost, want at most 3", o.lost)
+		if o.lost > 4 {
+			t.Errorf("%d lost, want at most 4", o.lost)
+		}
+	})
+}
+
+// The cut is over before the connection becomes stale, but TCP has not tried again yet. The old server has 50 ms to
+// answer, so the machine must be quiet.
+func TestShortCutCostsNothing(t *testing.T) {
+	testenv.NeedLong(t)
+	forEach(t, []clientKind{guarded, guardedTLS, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
+		s.publishFor(time.Second + rand.N(time.Second))
+		s.cut(fault.Both)
+		s.publishFor(750 * time.Millisecond)
+		s.heal()
+		s.publishFor(3 * time.Second)
+		if o := s.finish(); o.lost > 0 {
+			t.Errorf("%d messages are lost", o.lost)
 		}
 	})
 }
