@@ -19,7 +19,7 @@ server's host loses power. The application runs four times, side by side:
   nats.go              with its defaults
   nats.go-tuned        with a PING every second, and a heartbeat of 500 ms for the watch
                        and the pull consumer
-  nats.go-guarded      with the guard, guard.Subscribe, guard.Repeat, and that heartbeat
+  nats.go-guarded      with the guard, guard.Subscribe and guard.Repeat
   nats.go-vigil-proxy  behind vigil proxy, with its defaults and unlimited reconnects
 
 All use the same stream and bucket, and their calls have the same deadline. The failing

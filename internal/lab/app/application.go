@@ -17,7 +17,7 @@ import (
 type contender struct {
 	name           string
 	frequentPings  bool
-	shortHeartbeat bool // needs no guard, so tuned nats.go has it, too
+	shortHeartbeat bool // the checklist does not advise it: it harms on slow links, and with slow handlers
 	guarded        bool
 	behindProxy    bool // each instance has its own "vigil proxy"
 }
@@ -25,7 +25,7 @@ type contender struct {
 var contenders = []contender{
 	{name: "nats.go"},
 	{name: "nats.go-tuned", frequentPings: true, shortHeartbeat: true},
-	{name: "nats.go-guarded", shortHeartbeat: true, guarded: true},
+	{name: "nats.go-guarded", guarded: true},
 	{name: lab.ProxiedNATSName, behindProxy: true},
 }
 
@@ -156,9 +156,6 @@ func (a *application) publishOptions(id string) []jetstream.PublishOpt {
 func (a *application) consumeOptions() (options []jetstream.PullConsumeOpt) {
 	if a.shortHeartbeat {
 		options = append(options, jetstream.PullHeartbeat(shortHeartbeat))
-	}
-	if a.guarded {
-		options = append(options, guard.ConsumeErrHandler(a.nc, nil))
 	}
 	return options
 }
