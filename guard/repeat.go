@@ -22,8 +22,9 @@ import (
 //		return kv.Get(ctx, "price")
 //	})
 //
-// Choose wait above the usual time of the call. If it is 0 or less, call runs once. Give ctx a deadline of 15 s: JetStream
-// can need 12 s to elect a leader. For a connection without a guard, Repeat returns an error and does not run call.
+// Choose wait above the usual time of the call, including the transfer of its largest message. If it is 0 or less, call runs
+// once. Give ctx a deadline of 15 s: JetStream can need 12 s to elect a leader. For a connection without a guard, Repeat
+// returns an error and does not run call.
 //
 // # Which calls are safe
 //
@@ -47,10 +48,15 @@ import (
 //
 // # Load
 //
-// All calls on a connection share a budget: n calls make at most 3n + 256 attempts. Retries within call are not counted:
-// turn those of Publish off with jetstream.WithRetryAttempts(0). If the budget is used up, a call is still repeated
-// twice: after wait, and after nine tenths of its time, or 15 s if that is sooner. Without a deadline, it then ends when
-// all its attempts have failed. Stats.Repeats of [Client] counts the repeats.
+// If all attempts of a call have failed, it is repeated within 1 s, as in a plain loop. All other repeats need the budget
+// of the connection: 4 at first, 2 more a second, 3 for each call that gets a result, and one for each call that has used
+// nine tenths of its time, or 15 s. So n calls make at most 5n + 4 attempts, plus 2 a second, plus those of the plain loop.
+//
+// While answers arrive later than wait, the service has a queue. A running attempt is then only repeated when it is twice
+// as old as those answers. A service that pauses, or always needs longer than wait, gets repeats and must work them off.
+//
+// Retries within call are not counted: turn those of Publish off with jetstream.WithRetryAttempts(0). Stats.Repeats of
+// [Client] counts the repeats.
 func Repeat[T any](ctx context.Context, nc *nats.Conn, wait time.Duration, call func(context.Context) (T, error)) (T, error) {
 	g := guardOf(nc)
 	if g == nil {
@@ -86,11 +92,17 @@ func (c repeatConn) ErrClosed() error {
 var temporaryErrors = []error{
 	nats.ErrNoResponders, nats.ErrNoStreamResponse, jetstream.ErrNoStreamResponse,
 	nats.ErrTimeout, nats.ErrAsyncPublishTimeout, jetstream.ErrAsyncPublishTimeout,
-	nats.ErrDisconnected, nats.ErrReconnectBufExceeded, nats.ErrStaleConnection,
+	nats.ErrDisconnected, nats.ErrReconnectBufExceeded, nats.ErrStaleConnection, nats.ErrConnectionReconnecting,
+	nats.ErrFetchDisconnected, nats.ErrTooManyStalledMsgs, jetstream.ErrTooManyStalledMsgs,
+	nats.ErrConsumerLeadershipChanged, jetstream.ErrConsumerLeadershipChanged, jetstream.ErrServerShutdown,
+	nats.ErrConnectionClosed,   // Flush returns it at every reconnect. After a real close, Done ends the call
 	nats.ErrConnectionDraining, // an earlier attempt may still get its answer
 }
 
-func (repeatConn) IsTemporary(err error) bool {
+func (c repeatConn) IsTemporary(err error) bool {
+	if errors.Is(err, nats.ErrHeadersNotSupported) { // nats.go also returns it before the first server has sent its INFO
+		return c.State() == repeat.Lost
+	}
 	if e, ok := errors.AsType[*jetstream.APIError](err); ok {
 		return isTemporaryAnswer(e.Code, int(e.ErrorCode), e.Description)
 	}

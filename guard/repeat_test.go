@@ -91,6 +91,7 @@ func TestRepeatErrors(t *testing.T) {
 		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
 		for first, repeats := range map[error]int64{
 			nats.ErrTimeout: 1, nats.ErrDisconnected: 1, nats.ErrNoStreamResponse: 1, jetstream.ErrNoStreamResponse: 1,
+			nats.ErrConnectionClosed: 1, nats.ErrConnectionReconnecting: 1, nats.ErrFetchDisconnected: 1, nats.ErrHeadersNotSupported: 0,
 			&nats.APIError{Code: 503, ErrorCode: 10008}: 1, &jetstream.APIError{Code: 503, ErrorCode: 10008}: 1,
 			&nats.APIError{Code: 409, ErrorCode: 10158}: 1, &jetstream.APIError{Code: 409, ErrorCode: 10158}: 1,
 			&jetstream.APIError{Code: 503, ErrorCode: 10077, Description: "maximum messages exceeded"}: 0,

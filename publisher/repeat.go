@@ -30,9 +30,10 @@ import (
 // their data afterwards. If call panics, Repeat panics with an error that has the value and the stack. If Repeat has
 // already returned, that panic ends the program.
 //
-// All calls of pub share a budget: n calls make at most 3n + 256 attempts. If it is used up, a call is still repeated
-// twice: after wait, and after nine tenths of its time, or 15 s if that is sooner. Without a deadline, it then ends when
-// all its attempts have failed. The field Repeats of [Publisher.Stats] counts the repeats.
+// If all attempts of a call have failed, it is repeated within 1 s, as in a plain loop. All other repeats need the budget
+// of pub, and wait while late answers show that the service has a queue. n calls make at most 5n + 4 attempts, plus 2 a
+// second, plus those of the plain loop. A service that pauses, or always needs longer than wait, must work off the repeats.
+// The field Repeats of [Publisher.Stats] counts them.
 func Repeat[T any](ctx context.Context, pub *Publisher, wait time.Duration, call func(context.Context) (T, error)) (T, error) {
 	return repeat.Do(ctx, &pub.repeater, repeatConn{pub.client}, wait, call)
 }

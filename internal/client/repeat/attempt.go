@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"time"
 )
 
 // outcome is the end of one attempt.
@@ -12,6 +13,7 @@ type outcome[T any] struct {
 	value       T
 	err         error // the panic, if the function has not returned; nil after runtime.Goexit
 	hasReturned bool
+	took        time.Duration
 }
 
 // attempt calls f and sends its outcome, unless over is closed first.
@@ -31,7 +33,9 @@ func attempt[T any](ctx context.Context, f func(context.Context) (T, error), out
 			o.raise() // there is no caller any more, and a panic must not be hidden
 		}
 	}()
+	start := time.Now()
 	o.value, o.err = f(ctx)
+	o.took = time.Since(start)
 	o.hasReturned = true
 }
 

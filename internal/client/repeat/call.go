@@ -24,22 +24,20 @@ func Do[T any](ctx context.Context, r *Repeater, conn Conn, wait time.Duration, 
 	defer func() {
 		close(over)
 		cancel()
-		r.refill(c.plan.own)
 	}()
 	for {
-		c.running++
+		c.plan.start(time.Now())
 		// Owned by this call. Ends when f returns. Do does not wait for it, because f may ignore its context.
 		go attempt(ctx, f, c.outcomes, over)
-		// The connection may be lost during the wait for the budget.
-		if !(c.sleep(c.plan.interval()) && c.awaitConn() && c.awaitBudget() && c.awaitConn()) {
+		c.awaitRepeat()
+		if c.hasEnded {
 			return c.result.value, c.result.err
 		}
-		c.plan.repeats++
 		r.repeats.Add(1)
 	}
 }
 
-// call is the state of one Do. Its methods that wait return false if the call has ended meanwhile.
+// call is the state of one Do. Its methods that wait also return when the call ends.
 type call[T any] struct {
 	ctx      context.Context
 	shared   *Repeater
@@ -47,43 +45,64 @@ type call[T any] struct {
 	outcomes chan outcome[T]
 
 	plan     plan
-	running  int   // attempts
 	lastErr  error // the latest temporary error
-	idleErr  error // if set, the call ends with it as soon as no attempt runs
 	hasEnded bool
 	result   outcome[T]
 }
 
-// errNoBudget ends a call that might otherwise wait without limit.
-var errNoBudget = errors.New("the connection's budget for repeats is used up")
-
-func (c *call[T]) sleep(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	c.await(timer.C, nil)
-	return !c.hasEnded
-}
-
-// awaitConn waits until the connection can carry a repeat.
-func (c *call[T]) awaitConn() bool {
+// awaitRepeat waits until the next attempt may start.
+func (c *call[T]) awaitRepeat() {
+	hasToken := false // of the pool
 	for !c.hasEnded {
-		switch c.conn.State() {
-		case Connected:
-			return true
-		case Closing:
-			c.idleErr = c.conn.ErrClosed()
-			c.await(nil, nil)
-		case Lost:
+		now := time.Now()
+		late := c.shared.lateAnswers()
+		poolAt := c.plan.poolAt(late)
+		ownAt, own := c.plan.ownRepeat(late)
+		isOwnDue := !ownAt.IsZero() && !now.Before(ownAt)
+		switch {
+		case !isOwnDue && now.Before(poolAt):
+			hasToken = false // the calls that late answers hold back must not save up a burst
+			if !ownAt.IsZero() {
+				poolAt = earlier(poolAt, ownAt)
+			}
+			c.await(timerAt(poolAt), nil)
+		case c.conn.State() == Closing:
+			c.awaitRunning()
+		case c.conn.State() == Lost:
 			c.awaitReconnect()
 			c.sleep(c.plan.resumeWait())
+		case hasToken:
+			return
+		case isOwnDue:
+			c.plan.spend(own)
+			return
+		default:
+			hasToken = c.awaitPool(ownAt)
 		}
 	}
-	return false
+}
+
+// timerAt returns a channel that receives at t, or never if t is zero.
+func timerAt(t time.Time) <-chan time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return time.After(time.Until(t))
+}
+
+func (c *call[T]) sleep(d time.Duration) {
+	for end := time.Now().Add(d); !c.hasEnded && time.Now().Before(end); {
+		c.await(timerAt(end), nil)
+	}
 }
 
 // awaitReconnect waits while the connection is lost. Thousands of calls may do so, and only one of them polls.
 func (c *call[T]) awaitReconnect() {
-	if !c.await(nil, c.shared.watcher) {
+	isWatcher := false
+	for !c.hasEnded && !isWatcher {
+		isWatcher = c.await(nil, c.shared.watcher)
+	}
+	if !isWatcher {
 		return
 	}
 	defer func() { <-c.shared.watcher }()
@@ -92,65 +111,57 @@ func (c *call[T]) awaitReconnect() {
 	}
 }
 
-// awaitBudget takes one repeat from the pool, or from the call's own.
-func (c *call[T]) awaitBudget() bool {
-	if isFromPool := c.plan.usesPool() && c.awaitPool(); !isFromPool && !c.hasEnded {
-		c.plan.own--
-	}
-	return !c.hasEnded
+// awaitPool takes one repeat from the pool. It returns false at limit, or if an attempt has ended.
+func (c *call[T]) awaitPool(limit time.Time) bool {
+	c.shared.addWaiting(1)
+	defer c.shared.addWaiting(-1)
+	return c.await(timerAt(limit), c.shared.spent)
 }
 
-// awaitPool takes one repeat from the pool. It also returns false when the call may use its reserve.
-func (c *call[T]) awaitPool() bool {
-	select {
-	case c.shared.spent <- struct{}{}:
-		return true
-	default:
-	}
-	if d, ok := c.plan.reserveIn(time.Now()); ok {
-		return c.await(time.After(d), c.shared.spent)
-	}
-	if _, hasDeadline := c.ctx.Deadline(); !hasDeadline {
-		c.idleErr = errNoBudget
-		defer func() { c.idleErr = nil }()
-	}
-	return c.await(nil, c.shared.spent)
-}
-
-// await handles the outcomes of attempts until the call ends, timer fires, or a token was sent to slot. Both may be nil.
+// await waits until an attempt ends, timer fires, or a token was sent to slot. Both may be nil.
 func (c *call[T]) await(timer <-chan time.Time, slot chan<- struct{}) (hasSent bool) {
-	closed := c.conn.Done()
-	for !c.hasEnded {
-		if c.running == 0 && c.idleErr != nil {
-			c.fail(c.idleErr)
-			break
-		}
-		select {
-		case <-timer:
-			return false
-		case slot <- struct{}{}:
-			return true
-		case o := <-c.outcomes:
-			c.handle(o)
-		case <-closed: // a running attempt may have its answer already
-			c.idleErr, closed, timer, slot = c.conn.ErrClosed(), nil, nil, nil
-		case <-c.ctx.Done():
-			c.fail(c.ctx.Err())
-		}
+	select {
+	case <-timer:
+	case slot <- struct{}{}:
+		return true
+	case o := <-c.outcomes:
+		c.handle(o)
+	case <-c.conn.Done():
+		c.awaitRunning()
+	case <-c.ctx.Done():
+		c.fail(c.ctx.Err())
 	}
 	return false
 }
 
+// awaitRunning ends the call of a connection that closes. A running attempt may still get its answer.
+func (c *call[T]) awaitRunning() {
+	for !c.hasEnded {
+		if c.plan.running == 0 {
+			c.fail(c.conn.ErrClosed())
+			return
+		}
+		select {
+		case o := <-c.outcomes:
+			c.handle(o)
+		case <-c.ctx.Done():
+			c.fail(c.ctx.Err())
+		}
+	}
+}
+
 func (c *call[T]) handle(o outcome[T]) {
 	o.raise()
-	c.running--
+	c.plan.end(time.Now())
 	switch ended := c.ctx.Err(); {
 	case ended != nil && errors.Is(o.err, ended):
 		c.fail(ended)
 	case errors.Is(o.err, context.DeadlineExceeded), o.err != nil && c.conn.IsTemporary(o.err):
 		c.lastErr = o.err
 	default:
-		c.hasEnded, c.result = true, o
+		c.hasEnded = true
+		c.result = o
+		c.shared.addAnswer(o.took, c.plan.wait)
 	}
 }
 

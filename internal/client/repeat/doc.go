@@ -5,12 +5,18 @@
 //
 // # The budget
 //
-// Each call brings two repeats. It uses the first after wait. It keeps the second, its reserve, until shortly before its
-// deadline. All other repeats come from the connection's pool, which starts full and holds 256. A call that ends puts its
-// unused repeats there. So n calls make at most 3n + 256 attempts.
+// A repeat costs a slow service as much as a new call. So a call does what a plain loop with a sleep of 1 s does, and
+// little more while there are no answers. Each repeat has one of three sources:
 //
-// Without the reserve, a busy client would spend all repeats during an election, when they cannot succeed. With it,
-// each waiting call that succeeds pays for the repeat of the next one.
+//   - A retry: all attempts of the call have failed, and 1 s has passed. This is the plain loop, and needs no budget.
+//   - The connection's pool. It starts full, and holds 4 repeats. Each call that gets a result adds 3. While calls wait
+//     for the pool, it also gets one every 500 ms. That repeat finds the end of an outage, and its result pays for more.
+//   - The call's reserve: one repeat shortly before its deadline. Calls to a dead service may have emptied the pool.
+//
+// So n calls make at most 5n + 4 attempts, plus 2 a second, plus one a second for each call whose attempts have all failed.
+//
+// An answer that takes longer than wait shows a queue. While such answers arrive, a running attempt is only repeated when
+// it is twice as old as they were. A service that pauses looks like one that loses requests, and does get repeats.
 //
 // # Compared with gRPC
 //
@@ -22,7 +28,7 @@
 //   - After an error that is not fatal, gRPC sends the next attempt at once. "No responders" takes only a round trip, so
 //     that would empty the pool in milliseconds. Here an error does not change the schedule.
 //   - gRPC's throttle counts failures, and stops all hedging when half of its tokens are gone. In an election every call
-//     fails, whereas a slow service causes no failure. So this budget counts attempts.
+//     fails, whereas a slow service causes no failure. So this budget counts attempts and late answers.
 //   - A throttled call of gRPC does not wait for tokens. Here it does, since the outage may end before its deadline.
 //   - gRPC prefers another backend, numbers the attempts in a header, and lets servers ask for a delay. In NATS the server
 //     chooses the responder, and this package never sees the messages.

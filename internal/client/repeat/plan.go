@@ -5,22 +5,31 @@ package repeat
 import "time"
 
 const (
-	// poolSize limits the burst of repeats that a service gets when it becomes slow.
-	poolSize = 256
-	// ownRepeats is the number of repeats that each call brings: its first one, and its reserve.
-	ownRepeats = 2
+	// retryWait is the sleep of the plain loop that a call must never fall behind.
+	retryWait = time.Second
 	// maxReserveWait is longer than an election of JetStream.
 	maxReserveWait = 15 * time.Second
 	// maxResumeWait is the time for answers to the attempts that the client has held while the connection was lost.
 	maxResumeWait = 250 * time.Millisecond
 )
 
-// plan decides when one call is repeated, and whether it may use its own repeats.
+// source is the part of the budget that allows a repeat.
+type source uint8
+
+const (
+	fromPool source = iota
+	fromRetry
+	fromReserve
+)
+
+// plan decides when one call is repeated.
 type plan struct {
 	wait      time.Duration
-	reserveAt time.Time
-	repeats   int // made so far
-	own       int // repeats of its own that the call still has
+	attempts  int       // started so far
+	running   int       // attempts that have not ended
+	latest    time.Time // the start of the latest attempt
+	retryAt   time.Time // zero until all attempts have failed, and again after each retry
+	reserveAt time.Time // zero if the reserve is used
 }
 
 // newPlan returns the plan for a call that starts now. deadline is zero for a call without one.
@@ -29,19 +38,58 @@ func newPlan(now, deadline time.Time, wait time.Duration) plan {
 	if !deadline.IsZero() {
 		keep = min(keep, deadline.Sub(now)/10*9) // the last tenth is for the answer
 	}
-	return plan{wait: wait, reserveAt: now.Add(keep), own: ownRepeats}
+	return plan{wait: wait, reserveAt: now.Add(keep)}
 }
 
-// interval returns the time from the latest attempt to the next one.
-func (p *plan) interval() time.Duration { return p.wait << min(p.repeats, 2) }
+// start records the start of an attempt.
+func (p *plan) start(now time.Time) {
+	p.attempts++
+	p.running++
+	p.latest = now
+}
+
+// end records the end of an attempt.
+func (p *plan) end(now time.Time) {
+	p.running--
+	if p.running == 0 && p.retryAt.IsZero() {
+		p.retryAt = now.Add(retryWait)
+	}
+}
+
+// spend records that the call is repeated.
+func (p *plan) spend(s source) {
+	switch s {
+	case fromRetry:
+		p.retryAt = time.Time{}
+	case fromReserve:
+		p.reserveAt = time.Time{}
+	}
+}
+
+// poolAt returns the time from which the call may take a repeat from the pool.
+func (p *plan) poolAt(late lateAnswers) time.Time {
+	due := p.latest.Add(p.wait << min(p.attempts-1, 2))
+	if p.running == 0 {
+		return due
+	}
+	return later(due, late.holdUntil(p.latest))
+}
+
+// ownRepeat returns the next repeat that does not need the pool. at is zero if there is none.
+func (p *plan) ownRepeat(late lateAnswers) (at time.Time, s source) {
+	switch {
+	case p.running == 0:
+		return p.retryAt, fromRetry
+	case p.reserveAt.IsZero():
+		return time.Time{}, fromReserve
+	}
+	return later(p.reserveAt, p.poolAt(late)), fromReserve
+}
 
 // resumeWait returns the time from a reconnect to a repeat that was due before it.
-func (p *plan) resumeWait() time.Duration { return min(p.wait, maxResumeWait) }
-
-// usesPool reports whether the next repeat should come from the pool.
-func (p *plan) usesPool() bool { return p.repeats > 0 }
-
-// reserveIn returns how long the call waits for the pool before it uses its reserve. ok is false if it has used it.
-func (p *plan) reserveIn(now time.Time) (d time.Duration, ok bool) {
-	return p.reserveAt.Sub(now), p.own > 0
+func (p *plan) resumeWait() time.Duration {
+	if p.running == 0 {
+		return 0
+	}
+	return min(p.wait, maxResumeWait)
 }

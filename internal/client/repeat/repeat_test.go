@@ -73,17 +73,17 @@ func TestOneCall(t *testing.T) {
 	}{
 		"the first attempt continues": {Connected, 0, after(3*s, nil), []error{nil}, 3 * s, 4},
 		"an error is a result":        {Connected, 0, after(0, errFinal), []error{errFinal}, 0, 0},
-		"deadline":                    {Connected, 2 * s, after(0, errAway), []error{errAway, context.DeadlineExceeded}, 2 * s, 3},
-		"timeouts of attempts":        {Connected, s, after(0, context.DeadlineExceeded), []error{context.DeadlineExceeded}, s, 2},
-		"no deadline":                 {Connected, 0, after(0, errAway), []error{errAway, errNoBudget}, 258*s - wait, 258},
+		"deadline":                    {Connected, 2*s + wait, after(0, errAway), []error{errAway, context.DeadlineExceeded}, 2*s + wait, 4},
+		"timeouts of attempts":        {Connected, s + wait, after(0, context.DeadlineExceeded), []error{context.DeadlineExceeded}, s + wait, 3},
+		"no deadline":                 {Connected, 0, after(0, errAway), []error{errAway, errClosed}, 300*s + wait, 302},
 		"lost":                        {Lost, 0, after(3*s, nil), []error{nil}, 3 * s, 0},
 		"an answer while closing":     {Closing, 0, after(s, nil), []error{nil}, s, 0},
 		"no answer while closing":     {Closing, 0, after(s, errAway), []error{errAway, errClosed}, s, 0},
-		"closed while lost":           {Lost, 0, after(0, errAway), []error{errClosed}, 300 * s, 0},
+		"closed while lost":           {Lost, 0, after(0, errAway), []error{errClosed}, 300*s + wait, 0},
 	} {
 		run(t, name, func(t *testing.T, c *fakeConn) {
 			c.state.Store(int64(tc.state))
-			time.AfterFunc(300*s, func() { close(c.done) })
+			time.AfterFunc(300*s+wait, func() { close(c.done) })
 			err := c.do(tc.timeout, tc.f)
 			for _, want := range tc.errs {
 				if !errors.Is(err, want) || c.age() != tc.took || c.Repeats() != tc.repeats {
@@ -121,23 +121,31 @@ func TestLoad(t *testing.T) {
 		meanwhile      func(context.Context) error
 	}{
 		"slow service":              {3000, time.Hour, 5 * time.Second, after(2*time.Second, nil)},
-		"election":                  {5000, 4 * time.Second, 6 * time.Second, after(0, errAway)},
-		"a burst in a long silence": {1000, 12 * time.Second, 14500 * time.Millisecond, after(time.Hour, nil)}, // the last call uses its reserve
+		"election":                  {5000, 4 * time.Second, 5100 * time.Millisecond, after(0, errAway)},
+		"a burst in a long silence": {1000, 12 * time.Second, 13 * time.Second, after(time.Hour, nil)},
 	} {
 		run(t, name, func(t *testing.T, c *fakeConn) {
 			var wg sync.WaitGroup
-			var calls, attempts, failed, excess atomic.Int64
+			var calls, attempts, answered, retries, failed, excess atomic.Int64
 			for range tc.calls {
 				calls.Add(1)
 				wg.Go(func() {
 					if c.do(15*time.Second, func(ctx context.Context) error {
-						if attempts.Add(1) > 3*calls.Load()+256 {
+						if attempts.Add(1) > calls.Load()+3*answered.Load()+4+int64(2*c.age().Seconds())+retries.Load() {
 							excess.Add(1)
 						}
+						answer := after(time.Millisecond, nil)
 						if c.age() < tc.outage {
-							return tc.meanwhile(ctx)
+							answer = tc.meanwhile
 						}
-						return after(time.Millisecond, nil)(ctx)
+						err := answer(ctx)
+						switch err {
+						case nil:
+							answered.Add(1)
+						case errAway:
+							retries.Add(1)
+						}
+						return err
 					}) != nil {
 						failed.Add(1)
 					}
@@ -153,7 +161,7 @@ func TestLoad(t *testing.T) {
 		c.state.Store(int64(Lost))
 		var wg sync.WaitGroup
 		for range 100 {
-			wg.Go(func() { _ = c.do(5*time.Second+2*wait, after(0, errAway)) })
+			wg.Go(func() { _ = c.do(5*time.Second+wait/2, after(0, errAway)) })
 		}
 		time.Sleep(5 * time.Second)
 		c.state.Store(int64(Connected))

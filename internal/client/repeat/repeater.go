@@ -3,6 +3,7 @@ package repeat
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // State shows whether a connection can carry repeats.
@@ -33,13 +34,57 @@ type Repeater struct {
 	once    sync.Once
 	spent   chan struct{} // the pool: a send takes a repeat, so calls wait for one in order
 	watcher chan struct{} // has a token while a call polls a lost connection; the other calls wait here
+
+	mu sync.Mutex
+
+	// Guarded by mu.
+	late      lateAnswers
+	waiting   int  // calls that wait for the pool
+	isProbing bool // a timer will call allowProbe
 }
 
 // Repeats returns the number of attempts so far, without the first one of each call.
 func (r *Repeater) Repeats() int64 { return r.repeats.Load() }
 
 func (r *Repeater) init() {
-	r.spent, r.watcher = make(chan struct{}, poolSize), make(chan struct{}, 1)
+	r.spent = make(chan struct{}, poolSize)
+	r.watcher = make(chan struct{}, 1)
+}
+
+// addAnswer records the result of a call, whose attempt has run for took.
+func (r *Repeater) addAnswer(took, wait time.Duration) {
+	r.mu.Lock()
+	r.late.add(time.Now(), took, wait)
+	r.mu.Unlock()
+	r.refill(repeatsPerAnswer)
+}
+
+func (r *Repeater) lateAnswers() lateAnswers {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.late
+}
+
+// addWaiting changes the number of calls that wait for the pool.
+func (r *Repeater) addWaiting(n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waiting += n
+	if r.waiting > 0 && !r.isProbing {
+		r.isProbing = true
+		time.AfterFunc(probeInterval, r.allowProbe)
+	}
+}
+
+func (r *Repeater) allowProbe() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.waiting == 0 {
+		r.isProbing = false
+		return
+	}
+	r.refill(1)
+	time.AfterFunc(probeInterval, r.allowProbe)
 }
 
 // refill puts n repeats into the pool, as far as it has space.

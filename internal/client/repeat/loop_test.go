@@ -1,0 +1,158 @@
+package repeat
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// service has members that each handle one request at a time, even if its caller no longer waits.
+type service struct {
+	work     time.Duration
+	backAt   time.Time
+	isPaused bool // before backAt, requests are queued. Otherwise they fail
+
+	mu     sync.Mutex
+	random *rand.Rand
+	freeAt []time.Time // for each member
+}
+
+func (s *service) request(ctx context.Context) error {
+	if !s.isPaused && time.Now().Before(s.backAt) {
+		return errAway
+	}
+	s.mu.Lock()
+	member := s.random.IntN(len(s.freeAt))
+	done := later(later(s.freeAt[member], s.backAt), time.Now()).Add(s.work)
+	s.freeAt[member] = done
+	s.mu.Unlock()
+	return after(time.Until(done), nil)(ctx)
+}
+
+// load starts n calls, one every gap, and returns how many have failed.
+func load(n int, gap time.Duration, call func(context.Context) error) int64 {
+	var wg sync.WaitGroup
+	var failed atomic.Int64
+	for range n {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+			defer cancel()
+			if call(ctx) != nil {
+				failed.Add(1)
+			}
+		})
+		time.Sleep(gap)
+	}
+	wg.Wait()
+	return failed.Load()
+}
+
+func (c *fakeConn) repeated(wait time.Duration, f func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := Do(ctx, &c.Repeater, c, wait, func(ctx context.Context) (int, error) { return 0, f(ctx) })
+		return err
+	}
+}
+
+func looped(f func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		for {
+			err := f(ctx)
+			if err == nil || ctx.Err() != nil {
+				return err
+			}
+			time.Sleep(time.Second)
+		}
+	}
+}
+
+// A service of limited speed returns. Do gets all calls through, as a plain loop does, and about as soon.
+func TestBesideAPlainLoop(t *testing.T) {
+	const ms, s = time.Millisecond, time.Second
+	for _, tc := range []struct {
+		calls, members          int
+		gap, work, outage, wait time.Duration
+		isPaused                bool
+	}{
+		{2000, 1, 0, 0, 3 * s, wait, false},
+		{300, 1, 0, 39 * ms, 2900 * ms, wait, false},
+		{20, 1, 0, 550 * ms, 2900 * ms, wait, false},
+		{600, 3, 0, 40 * ms, 2900 * ms, wait, false},
+		{1, 1, 0, 900 * ms, 13900 * ms, wait, false},
+		{1, 1, 0, ms, 13900 * ms, 5 * s, false},
+		{1000, 1, 32 * ms, 30 * ms, 7 * s, wait, false},
+		{200, 1, 220 * ms, 200 * ms, 7 * s, wait, false},
+		{2000, 3, 12 * ms, 30 * ms, 8 * s, wait, false},
+		{300, 1, 0, 39 * ms, 3 * s, wait, true},
+		{1000, 1, 32 * ms, 30 * ms, 10 * s, wait, true},
+		{200, 1, 220 * ms, 200 * ms, 4 * s, wait, true},
+	} {
+		run(t, fmt.Sprint(tc), func(t *testing.T, c *fakeConn) {
+			newService := func() *service {
+				return &service{work: tc.work, backAt: time.Now().Add(tc.outage), isPaused: tc.isPaused,
+					random: rand.New(rand.NewPCG(1, 2)), freeAt: make([]time.Time, tc.members)}
+			}
+			if failed := load(tc.calls, tc.gap, looped(newService().request)); failed > 0 {
+				t.Fatalf("the loop fails %d calls", failed)
+			}
+			loopTook := c.age()
+			failed := load(tc.calls, tc.gap, c.repeated(tc.wait, newService().request))
+			took := c.age() - loopTook
+			limit := loopTook + s
+			if tc.isPaused { // the service also handles the repeats of its pause
+				limit += time.Duration(poolSize+tc.outage/probeInterval) * tc.work
+			}
+			if failed > 0 || took > limit {
+				t.Errorf("%d calls failed, and the last one ended after %v; the loop needs %v", failed, took, loopTook)
+			}
+		})
+	}
+}
+
+// A dead member of a queue group gets half of the requests.
+func TestLostRequests(t *testing.T) {
+	halfLost := func(answerTime func(n int64) time.Duration) func(context.Context) error {
+		var requests atomic.Int64
+		return func(ctx context.Context) error {
+			n := requests.Add(1)
+			if n%2 == 0 && n < 1800 {
+				return after(time.Hour, nil)(ctx)
+			}
+			return after(answerTime(n), nil)(ctx)
+		}
+	}
+	run(t, "a burst", func(t *testing.T, c *fakeConn) {
+		failed := load(1000, 0, c.repeated(wait, halfLost(func(int64) time.Duration { return time.Millisecond })))
+		if failed > 0 || c.age() > 5*time.Second {
+			t.Errorf("%d calls failed, done after %v", failed, c.age())
+		}
+	})
+	run(t, "late answers do not stop the repeats", func(t *testing.T, c *fakeConn) {
+		failed := load(1000, 20*time.Millisecond, c.repeated(wait, halfLost(func(n int64) time.Duration {
+			return time.Duration(n%10) * 40 * time.Millisecond
+		})))
+		if failed > 0 {
+			t.Errorf("%d calls failed", failed)
+		}
+	})
+	run(t, "calls to a dead service leave the reserve", func(t *testing.T, c *fakeConn) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { load(500, 0, c.repeated(wait, after(time.Hour, nil))) })
+		time.Sleep(time.Second)
+		var attempts atomic.Int64
+		failed := load(1, 0, c.repeated(wait, func(ctx context.Context) error {
+			if attempts.Add(1) == 1 {
+				return after(time.Hour, nil)(ctx)
+			}
+			return nil
+		}))
+		if failed > 0 {
+			t.Error("the call has failed")
+		}
+	})
+}
