@@ -33,7 +33,7 @@ func TestLostWhileDraining(t *testing.T) {
 		"host gone before Drain": {fault: crash, lost: true, early: true},
 		"server ended":           {fault: func(t *testing.T, b *brokertest.Broker, _ *nats.Conn) { b.Kill(t) }, lost: true},
 		"consumer not active": {fault: func(t *testing.T, _ *brokertest.Broker, nc *nats.Conn) {
-			tell := guard.SpacedConsumerErrors(nc)
+			tell := guard.SpacedConsumerErrors(nc, nil)
 			for range 3 {
 				if tell(nats.ErrConsumerNotActive) {
 					t.Error("the connection was closed")

@@ -134,6 +134,8 @@ type guard struct {
 	resolver search.Resolver
 	repeater repeat.Repeater
 
+	consumerPause sharedPause
+
 	confirmed atomic.Pointer[outCount] // before the last PING that was answered
 
 	merger atomic.Pointer[merger] // nil without a Subscription; changed with mu held

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"errors"
-	"reflect"
 	"sync"
 	"time"
 
@@ -20,92 +19,160 @@ import (
 //	}))
 //
 // nats.go detects such a consumer by its missing heartbeats. It then repeats its request on the same connection,
-// without limit. If that does not help, the guard closes the connection, with connection.CauseNotDelivering. nats.go
-// reconnects at once, and the consumer sends its request on the new connection. If that does not help either, the guard
-// closes the connection again after a minute, and then at growing intervals.
+// without limit. That does not help if the server is cut off from its cluster, or has lost the subscription. So the guard
+// closes the connection, with connection.CauseNotDelivering, if the consumer has got nothing for 18 s after a miss, and
+// misses another heartbeat. With nats.go's default heartbeat, that is a silence of a minute. The connection stays if:
 //
-// The guard waits for at least two misses in a row, and for 18 s of silence, which is longer than an election. So it is
-// safe to add jetstream.PullHeartbeat(500*time.Millisecond), with which nats.go repeats a lost request after 1 s.
+//   - messages or heartbeats wait for the consumer's handler.
+//   - other data delays them, for example a large message on a slow link. The guard checks that with a PING.
+//   - the consumer was deleted, has its maximum of waiting requests, or has no leader while JetStream as a whole works.
+//     The guard requests the consumer's info, and perhaps the account's. It needs the permission for both.
+//   - any consumer has closed this connection within the last minute. That pause doubles each time, up to an hour.
+//   - nats.go drains, or has nats.NoReconnect.
 //
-// A missed heartbeat does not count while other data delays it, for example a large message on a slow link. The guard
-// checks that with a PING, so handler may be called up to a round trip plus 250 ms later.
+// These checks delay handler by up to a round trip plus 250 ms, and by up to 4 s more for the requests. handler gets all
+// errors. It may be nil.
 //
-// This helps if a server or a connection has lost the consumer's request. It does not help if the consumer was deleted,
-// or if its stream has no leader: then the errors continue. While nats.go drains, or with nats.NoReconnect, the guard
-// does nothing, since there would be no new connection. handler gets all errors. It may be nil.
+// The price: a cluster that has lost most of its servers looks like a server that is cut off. The guard then closes a
+// working connection, and its other subscriptions miss messages during the reconnect.
 //
-// For an ordered consumer in a cluster, also set jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it,
+// To Consume an ordered consumer in a cluster, also set jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it,
 // the consumer may stay silent after its server has died, and nats.go reports no error.
-//
-// With a heartbeat of about 4.5 s or more, two separate misses within 65 s can close the connection, too.
 func ConsumeErrHandler(nc *nats.Conn, handler func(jetstream.ConsumeContext, error)) jetstream.ConsumeErrHandler {
-	report := consumerErrors(nc, time.Now)
+	w := &consumerWatch{nc: nc, now: time.Now}
 	return func(c jetstream.ConsumeContext, err error) {
-		report(err, pullHeartbeat(c))
+		w.report(err, viewOf(c))
 		if handler != nil {
 			handler(c, err)
 		}
 	}
 }
 
-// ConsumerErrors does the same as [ConsumeErrHandler], for a consumer that you do not read with Consume. Call it once
+// ConsumerErrors is like [ConsumeErrHandler], for a consumer that you do not read with Consume. Call it once
 // for each consumer, and pass all errors of that consumer to the returned function: the errors of Next and Fetch, or
 // those that nats.ErrorHandler gets for a push consumer of the older API. The function returns true if it has closed
 // the connection. It may be called concurrently.
 //
-// Errors do not show the consumer's heartbeat, so the function estimates it from the time between them. A single miss,
-// and another one 9 to 65 s later, look like a stuck consumer with a long heartbeat, and close the connection.
+// An error does not identify its consumer. So the connection stays while any subscription receives messages or has a busy
+// handler. The guard cannot request the consumer's info either: a consumer without a leader, or with its maximum of waiting
+// requests, can close a connection that receives nothing else.
 func ConsumerErrors(nc *nats.Conn) func(err error) (renewed bool) {
-	report := consumerErrors(nc, time.Now)
-	return func(err error) bool { return report(err, 0) }
+	w := &consumerWatch{nc: nc, now: time.Now}
+	return func(err error) bool { return w.report(err, consumerView{}) }
 }
 
-// pullHeartbeat returns the heartbeat of c from a private field that never changes, or 0 if nats.go has no such field.
-func pullHeartbeat(c jetstream.ConsumeContext) time.Duration {
-	v := reflect.ValueOf(c)
-	for _, name := range []string{"consumeOpts", "Heartbeat"} {
-		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
-			return 0
-		}
-		v = v.FieldByName(name)
-	}
-	if !v.CanInt() {
-		return 0
-	}
-	return time.Duration(v.Int())
+// consumerWatch gets the errors of one consumer.
+type consumerWatch struct {
+	// Fixed after construction.
+	nc  *nats.Conn
+	now func() time.Time
+
+	mu sync.Mutex
+
+	// Guarded by mu.
+	run          missRun
+	conn         *conn              // of run
+	sub          *nats.Subscription // an ordered consumer replaces it after each miss
+	noResponders uint64             // such answers to sub. They show that the consumer was not reached
 }
 
-// consumerErrors is ConsumerErrors with the consumer's heartbeat, which is 0 if it is unknown.
-func consumerErrors(nc *nats.Conn, now func() time.Time) func(err error, heartbeat time.Duration) (renewed bool) {
-	var mu sync.Mutex
-	var missed missedHeartbeats
-	var lastConn *conn // the connection on which the last heartbeat was missed
-	return func(err error, heartbeat time.Duration) bool {
-		if !errors.Is(err, jetstream.ErrNoHeartbeat) && !errors.Is(err, nats.ErrNoHeartbeat) && !errors.Is(err, nats.ErrConsumerNotActive) {
-			return false
-		}
-		g := guardOf(nc)
-		if g == nil {
-			return false
-		}
-		if !g.willReconnect() {
-			return false
-		}
-		// Without a connection, every consumer misses heartbeats. The connection may become stale during isCongested.
-		c := g.connInUse()
-		counts := c != nil && !c.isCongested() && g.isInUse(c)
-		mu.Lock()
-		if c != lastConn || !counts { // only heartbeats that are missed in a row on one working connection count
-			lastConn, missed.run = c, missRun{}
-		}
-		renew := counts && missed.add(now(), 2*heartbeat)
-		mu.Unlock()
-		if renew {
-			g.preferOtherServer()
-			c.closeWith(&connection.Loss{Cause: connection.CauseNotDelivering, Err: errDeafConsumer})
-		}
-		return renew
+// report returns true if it has closed the connection.
+func (w *consumerWatch) report(err error, view consumerView) bool {
+	if errors.Is(err, nats.ErrNoResponders) && view.sub != nil {
+		w.addNoResponders(view.sub)
 	}
+	g := guardOf(w.nc)
+	if !isMissedHeartbeat(err) || g == nil || !g.willReconnect() {
+		return false
+	}
+	// Without a connection, every consumer misses heartbeats. The connection may become stale during isCongested.
+	c := g.connInUse()
+	if c == nil || c.isCongested() || !g.isInUse(c) {
+		w.endRun()
+		return false
+	}
+	isSilent := w.addMiss(c, view)
+	if !isSilent || !g.consumerPause.isOver(w.now()) {
+		return false
+	}
+	if view.isExplainedByServer() {
+		w.endRun()
+		return false
+	}
+	isSilent = w.addMiss(c, view) // the requests have taken time
+	if !isSilent || !g.isInUse(c) || !g.willReconnect() {
+		return false
+	}
+	isFirst := g.consumerPause.begin(w.now())
+	if isFirst {
+		g.preferOtherServer()
+		c.closeWith(&connection.Loss{Cause: connection.CauseNotDelivering, Err: errDeafConsumer})
+	}
+	return isFirst
+}
+
+func isMissedHeartbeat(err error) bool {
+	return errors.Is(err, jetstream.ErrNoHeartbeat) || errors.Is(err, nats.ErrNoHeartbeat) || errors.Is(err, nats.ErrConsumerNotActive)
+}
+
+// addMiss reports whether the consumer has got nothing on c for long enough.
+func (w *consumerWatch) addMiss(c *conn, view consumerView) bool {
+	arrived, isBusy := view.arrivals(w.nc)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if c != w.conn || isBusy {
+		w.conn = c
+		w.run = missRun{}
+	}
+	if isBusy {
+		return false
+	}
+	if view.sub == w.sub {
+		arrived -= w.noResponders
+	} else if arrived > 0 { // equal counts of two subscriptions are different messages
+		w.run = missRun{}
+	}
+	w.follow(view.sub)
+	return w.run.add(w.now(), arrived)
+}
+
+func (w *consumerWatch) addNoResponders(sub *nats.Subscription) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.follow(sub)
+	w.noResponders++
+}
+
+// follow changes to the consumer's present subscription. The caller must hold mu.
+func (w *consumerWatch) follow(sub *nats.Subscription) {
+	if sub != w.sub {
+		w.sub = sub
+		w.noResponders = 0
+	}
+}
+
+func (w *consumerWatch) endRun() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.run = missRun{}
+}
+
+// sharedPause is the closePause of a connection. Goroutines can use it at the same time.
+type sharedPause struct {
+	mu    sync.Mutex
+	pause closePause // guarded by mu
+}
+
+func (p *sharedPause) isOver(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pause.isOver(now)
+}
+
+func (p *sharedPause) begin(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pause.begin(now)
 }
 
 // connInUse returns the connection in use, or nil if it is stale or lost.

@@ -7,9 +7,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -185,7 +183,7 @@ func TestDeafConsumer(t *testing.T) {
 	b := natstest.Start(t)
 	nc, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never})
 	r.await(connection.EventConnected, 1)
-	told := guard.SpacedConsumerErrors(nc)
+	told := guard.SpacedConsumerErrors(nc, nil)
 
 	// Heartbeats that are missed while there is no connection do not count for the next one.
 	b.Kill(t)
@@ -211,36 +209,9 @@ func TestDeafConsumer(t *testing.T) {
 	if told(nats.ErrNoHeartbeat) || told(jetstream.ErrNoHeartbeat) {
 		t.Error("the connection was given up again within a minute")
 	}
-	if another := guard.SpacedConsumerErrors(nc); another(jetstream.ErrNoHeartbeat) || !another(jetstream.ErrNoHeartbeat) {
-		t.Error("the pause of one consumer applies to another one")
+	if !told(jetstream.ErrNoHeartbeat) {
+		t.Error("the connection stays after the pause")
 	}
 	r.await(connection.EventLost, 3)
 	guard.ConsumeErrHandler(nc, nil)(nil, jetstream.ErrNoHeartbeat)
-}
-
-// With a short heartbeat, a silence as long as an election keeps the connection. A longer one closes it.
-func TestShortHeartbeat(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nc, r := connectInMemory(t, natstest.Start(t), guard.Config{})
-		// These subscriptions imitate a consumer that never answers a request for messages.
-		testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("api.CONSUMER.MSG.>"))
-		testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("api.CONSUMER.INFO.>", func(m *nats.Msg) {
-			_ = m.Respond([]byte(`{"stream_name":"S","name":"c"}`))
-		}))
-		js := testenv.MustGet[jetstream.JetStream](t)(jetstream.NewWithAPIPrefix(nc, "api"))
-		consumer := testenv.MustGet[jetstream.Consumer](t)(js.Consumer(t.Context(), "S", "c"))
-		var misses atomic.Int64
-		running := testenv.MustGet[jetstream.ConsumeContext](t)(consumer.Consume(func(jetstream.Msg) {}, jetstream.PullHeartbeat(500*time.Millisecond),
-			guard.ConsumeErrHandler(nc, func(jetstream.ConsumeContext, error) { misses.Add(1) })))
-		defer running.Stop()
-		if got := guard.PullHeartbeat(running); got != 500*time.Millisecond {
-			t.Errorf("the guard reads a heartbeat of %v from this release of nats.go", got)
-		}
-		if time.Sleep(15 * time.Second); misses.Load() < 12 || r.count(connection.EventLost) > 0 {
-			t.Errorf("%d misses after 15 s:\n%v", misses.Load(), r)
-		}
-		if time.Sleep(5 * time.Second); r.count(connection.EventResumed) != 1 {
-			t.Errorf("no new connection after 20 s:\n%v", r)
-		}
-	})
 }

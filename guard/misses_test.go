@@ -8,36 +8,25 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// If a consumer misses heartbeats all the time, it gets new connections at growing intervals. A single missed heartbeat
-// is ignored.
-func TestMisses(t *testing.T) {
-	var m missedHeartbeats
-	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	start := now
-	var renewed []time.Duration
-	for now.Sub(start) < 4*time.Hour { // a heartbeat is missed every 10 s
-		if m.add(now, 0) {
-			renewed = append(renewed, now.Sub(start))
-		}
-		now = now.Add(10 * time.Second)
-	}
-	if len(renewed) < 6 || len(renewed) > 9 || renewed[0] != 10*time.Second {
-		t.Errorf("new connections after %v", renewed)
-	}
-	for k := 2; k < len(renewed); k++ {
-		if before, next := renewed[k-1]-renewed[k-2], renewed[k]-renewed[k-1]; next < before || next > maxPause+time.Minute {
-			t.Errorf("%v apart, and then %v", before, next)
+// Consumers that miss heartbeats all the time get new connections at growing intervals.
+func TestClosePause(t *testing.T) {
+	var p closePause
+	var minutes []int
+	for m := range 250 {
+		if p.begin(time.Unix(int64(60*m), 0)) {
+			minutes = append(minutes, m)
 		}
 	}
-	m = missedHeartbeats{}
-	for range 100 {
-		if now = now.Add(2 * time.Minute); m.add(now, 0) {
-			t.Fatal("a new connection for heartbeats that were missed now and then")
-		}
+	if want := []int{0, 1, 3, 7, 15, 31, 63, 123, 183, 243}; !slices.Equal(minutes, want) {
+		t.Errorf("new connections in the minutes %v, want %v", minutes, want)
+	}
+	p.begin(time.Unix(60*400, 0))
+	if p.length != minPause {
+		t.Errorf("after a quiet hour, the pause is %v", p.length)
 	}
 }
 
-func TestMissesAndElections(t *testing.T) {
+func TestMissRun(t *testing.T) {
 	everySecond := func(from, to int) (seconds []int) {
 		for s := from; s <= to; s++ {
 			seconds = append(seconds, s)
@@ -45,39 +34,39 @@ func TestMissesAndElections(t *testing.T) {
 		return seconds
 	}
 	for name, tc := range map[string]struct {
-		periods []time.Duration
-		misses  []int
-		closeAt int
+		misses    []int
+		arrivalAt int
+		closeAt   int
 	}{
-		"elections":          {[]time.Duration{0, time.Second}, slices.Concat(everySecond(1, 14), everySecond(30, 44)), 0},
-		"close elections":    {[]time.Duration{time.Second}, slices.Concat(everySecond(1, 12), everySecond(17, 29)), 0},
-		"single misses":      {[]time.Duration{time.Second}, []int{1, 31, 41, 51}, 0},
-		"stuck":              {[]time.Duration{0, time.Second}, everySecond(1, 30), 18},
-		"default of Consume": {[]time.Duration{0, 30 * time.Second}, []int{30, 60, 90}, 60},
-		"default of Fetch":   {[]time.Duration{0, 10 * time.Second}, []int{10, 20, 30}, 20},
-		"concurrent Fetch":   {[]time.Duration{0}, []int{10, 10, 20, 20}, 20},
-		"staggered Fetch":    {[]time.Duration{0}, []int{10, 13, 20, 23, 30, 33}, 33},
+		"two elections":       {slices.Concat(everySecond(1, 14), everySecond(17, 31)), 15, 0},
+		"two separate misses": {[]int{30, 61}, 31, 0},
+		"rare calls of Fetch": {[]int{10, 130, 250}, 0, 0},
+		"stuck":               {everySecond(1, 19), 0, 19},
+		"default of Consume":  {[]int{30, 60}, 0, 60},
+		"default of Fetch":    {[]int{10, 20, 30}, 0, 30},
+		"concurrent Fetch":    {[]int{10, 10, 13, 20, 20, 23, 30}, 0, 30},
 	} {
-		for _, period := range tc.periods {
-			var m missedHeartbeats
-			for i, s := range tc.misses {
-				if closes := m.add(time.Unix(int64(s), 0), period); closes != (i == slices.Index(tc.misses, tc.closeAt)) {
-					t.Errorf("%s, period %v: add returns %v after %d s", name, period, closes, s)
-				}
+		var r missRun
+		for _, s := range tc.misses {
+			var arrived uint64
+			if s > tc.arrivalAt {
+				arrived = 1
+			}
+			closes := r.add(time.Unix(int64(s), 0), arrived)
+			if closes != (s == tc.closeAt) {
+				t.Errorf("%s: add returns %v after %d s", name, closes, s)
 			}
 		}
 	}
 }
 
-// PullHeartbeat is for the tests of package guard_test.
-var PullHeartbeat = pullHeartbeat
-
-// SpacedConsumerErrors is ConsumerErrors with a clock that advances by 10 s for each miss.
-func SpacedConsumerErrors(nc *nats.Conn) func(error) bool {
+// SpacedConsumerErrors is ConsumerErrors with a clock that advances by 20 s for each error. sub is the consumer's
+// subscription, or nil if it is unknown.
+func SpacedConsumerErrors(nc *nats.Conn, sub *nats.Subscription) func(error) bool {
 	now := time.Now()
-	report := consumerErrors(nc, func() time.Time {
-		now = now.Add(10 * time.Second)
-		return now
-	})
-	return func(err error) bool { return report(err, 0) }
+	w := &consumerWatch{nc: nc, now: func() time.Time { return now }}
+	return func(err error) bool {
+		now = now.Add(20 * time.Second)
+		return w.report(err, consumerView{sub: sub})
+	}
 }

@@ -82,7 +82,7 @@ func TestDeafConsumerOnBusyLink(t *testing.T) {
 			b.Latency(t, latency)
 			nc, _ := connectInMemory(t, b, guard.Config{})
 			testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) {}))
-			report := guard.SpacedConsumerErrors(nc)
+			report := guard.SpacedConsumerErrors(nc, testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("stuck", func(*nats.Msg) {})))
 			for _, want := range []bool{false, true} {
 				for range 20 {
 					time.Sleep(100 * time.Millisecond)
