@@ -98,8 +98,8 @@
 // # Requests, buckets and streams
 //
 // A dead server also harms the clients of the other servers: it keeps its share of requests for a while, and its streams
-// need new leaders. Wrap calls that are safe to repeat in [Repeat]. Give watches and pull consumers a heartbeat of 500 ms,
-// as in the examples Watch and PullHeartbeat.
+// need new leaders. Wrap calls that are safe to repeat in [Repeat]. Watches and pull consumers continue by themselves,
+// after up to 30 s. A shorter heartbeat has a price: see the example PullHeartbeat.
 //
 // # Events and errors
 //
@@ -141,7 +141,7 @@
 // 1.2 s can be enough, because TCP waits before it sends again. An ordinary subscription then misses the messages that
 // the old server had queued. Without the guard, nats.go would wait, and receive them late.
 //
-// In a cluster, set MaxResetAttempts to 1 for ordered consumers of package jetstream: see [ConsumeErrHandler].
+// In a cluster, set MaxResetAttempts to 1 for ordered consumers that you read with Consume: see [ConsumeErrHandler].
 //
 // Core NATS delivers at most once. Without a connection a subscriber misses messages, and data that nats.go had
 // written when the server died may be lost. On systems without TCP_INFO, such as macOS or gVisor, the guard does not

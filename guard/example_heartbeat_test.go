@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker/brokertest/natstest"
@@ -22,45 +21,10 @@ func storeOnce(ctx context.Context, js jetstream.JetStream, subject, id, data st
 	return err
 }
 
-// KeyValue.Watch is silent for 10 to 20 s if the server with its consumer dies, and has no option for its heartbeat.
-// This subscription gets the same messages, and needs about 2 s, or as long as the election.
-func Example_watch() {
-	test(func(t testing.TB) {
-		b := natstest.Start(t, natstest.Config{JetStream: true})
-		nc, err := dial(b.URL())
-		check(err)
-		defer nc.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		defer cancel()
-		js, err := jetstream.New(nc)
-		check(err)
-		_, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "prices"})
-		check(err)
-
-		older, err := nc.JetStream()
-		check(err)
-		watch, err := older.SubscribeSync("$KV.prices.>", nats.BindStream("KV_prices"), nats.Context(ctx),
-			nats.OrderedConsumer(), nats.DeliverLastPerSubject(), nats.IdleHeartbeat(500*time.Millisecond))
-		check(err)
-		printNext := func() {
-			m, err := watch.NextMsgWithContext(ctx)
-			check(err)
-			fmt.Println(m.Subject, string(m.Data)) // for a deleted key, the header KV-Operation is DEL or PURGE
-		}
-
-		check(storeOnce(ctx, js, "$KV.prices.apples", "change 1", "3"))
-		printNext()
-		b.Kill(t) // the consumer was only in this server's memory
-		b.Restart(t)
-		check(storeOnce(ctx, js, "$KV.prices.apples", "change 2", "4"))
-		printNext()
-	})
-	// Output:
-	// $KV.prices.apples 3
-	// $KV.prices.apples 4
-}
-
 // If a server loses the request of a pull consumer, nats.go repeats it after 30 s. With this heartbeat, it needs 1 s.
+//
+// Use it only with small messages and a quick handler. nats.go requests another batch after each delay of 1 s, so a slow link
+// or a long job makes it collect messages that it cannot handle in time.
 func Example_pullHeartbeat() {
 	test(func(t testing.TB) {
 		b := natstest.Start(t, natstest.Config{JetStream: true})

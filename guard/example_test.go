@@ -78,7 +78,8 @@ func Example_consumer() {
 }
 
 // A watch of a key-value store, whose server loses power and comes back. nats.go needs up to 20 s to notice
-// that the server has forgotten the watch. A new watch gets the newest value at once.
+// that the server has forgotten the watch. A new watch gets the newest value at once. It also loads all other values
+// of its keys again, and the program must repeat a Watch that fails.
 func Example_keyValue() {
 	test(func(t testing.TB) {
 		b := natstest.Start(t, natstest.Config{JetStream: true})
