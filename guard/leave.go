@@ -6,22 +6,19 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/takeback"
 )
 
 // closeSocket closes the transport. A server that may be paused gets a half-close, so that it still reads the published
 // messages when it continues. One that is cut off gets a reset, so that they do not arrive after newer ones.
-func (c *conn) closeSocket(cause connection.Cause) {
+func (c *conn) closeSocket(loss *connection.Loss) {
 	switch g := c.guard.root(); {
 	case g.isClosedForGood():
-		if c.mayBeReadLater() {
-			c.linger()
-		}
-	case liveness.MayBePaused(cause):
+		c.linger()
+	case liveness.MayBePaused(loss):
 		g.goUntilClosed(liveness.HalfClose(c.Conn))
-	case c.mustReset(cause):
+	case c.mustReset(loss):
 		g.goUntilClosed(liveness.Reset(c.Conn))
 	}
 	// Close the socket first. If the program's dialer has returned a TLS connection, its Close sends an alert, and
@@ -32,9 +29,9 @@ func (c *conn) closeSocket(cause connection.Cause) {
 
 // mustReset reports whether the end of c must discard the data in its socket. Without a next connection, no newer message
 // can overtake it.
-func (c *conn) mustReset(cause connection.Cause) bool {
+func (c *conn) mustReset(loss *connection.Loss) bool {
 	g := c.guard.root()
-	return liveness.IsCutOff(cause) && g.hooks.options.AllowReconnect && !g.isDraining() && !g.isClosedForGood()
+	return liveness.IsCutOff(loss) && g.hooks.options.AllowReconnect && !g.isDraining() && !g.isClosedForGood()
 }
 
 // goUntilClosed calls f in a goroutine. Its context ends with the program's connection.
@@ -53,25 +50,20 @@ func (g *guard) goUntilClosed(f func(context.Context)) {
 	}()
 }
 
-// mayBeReadLater reports whether the server looks paused, and may still have published messages to read.
-func (c *conn) mayBeReadLater() bool {
-	_, asked := c.pingState()
-	isLate := !asked.IsZero() && time.Since(asked) > c.idleRTT()+slowWrite
-	tcp := liveness.TCPInfo(c.Conn, c.Activity)
-	isUnanswered := tcp.Unacked > 0 && tcp.Backoff > 0 && !tcp.ZeroWindow
-	looksPaused := isLate && tcp.Known && !isUnanswered
-	if s := c.stale.Load(); s != nil {
-		looksPaused = liveness.MayBePaused(s.loss.Cause)
-	}
-	return looksPaused && c.unconfirmed().Bytes > 0
-}
-
-// maxLinger is how long Close waits for a paused server.
-const maxLinger = lines.DefaultPausedWait
-
-// linger half-closes the socket, and waits until the server has read it. On a closed socket, the PONG for the guard's PING
-// would cause a reset, which discards the messages after that PING. The end of the process closes the socket, too.
+// linger half-closes the socket if the server is late, and may still have published messages to read. It waits for a paused
+// server, because the end of the process would close the socket: see liveness.MaxCloseWait.
 func (c *conn) linger() {
+	state := liveness.Closing{RTT: c.idleRTT(), TCP: liveness.TCPInfo(c.Conn, c.Activity)}
+	_, state.Asked = c.pingState()
+	if s := c.stale.Load(); s != nil {
+		state.Stale = s.loss
+	}
+	now := time.Now()
+	looksPaused := state.LooksPaused(now)
+	mayBePaused := looksPaused || state.IsLate(now) && !state.TCP.Known
+	if !mayBePaused || c.unconfirmed().Bytes == 0 {
+		return
+	}
 	drain := liveness.HalfClose(c.Conn)
 	drained := make(chan struct{})
 	// May outlive the program's Close. Ends when the server closes the socket, or after 2 minutes.
@@ -79,9 +71,12 @@ func (c *conn) linger() {
 		defer close(drained)
 		drain(context.Background())
 	}()
+	if !looksPaused {
+		return
+	}
 	select {
 	case <-drained:
-	case <-time.After(maxLinger):
+	case <-time.After(liveness.MaxCloseWait):
 	}
 }
 
@@ -89,7 +84,7 @@ func (c *conn) linger() {
 // waits as long as a write of nats.go would, but only for maxHold if the server's machine seems to be gone.
 func (c *conn) sendHeldBeforeClose() {
 	timeout := cmp.Or(c.guard.hooks.options.FlusherTimeout, time.Minute)
-	if s := c.stale.Load(); s != nil && !liveness.MayBePaused(s.loss.Cause) {
+	if s := c.stale.Load(); s != nil && !liveness.MayBePaused(s.loss) {
 		timeout = min(timeout, maxHold)
 	}
 	deadline := time.Now().Add(timeout)
@@ -102,11 +97,11 @@ func (c *conn) sendHeldBeforeClose() {
 // takeBack is called when a stale connection ends. It does nothing unless another connection can send the messages. A
 // paused server keeps its half-close: after a reset, it would discard the messages that it has not read. err is for
 // Event.TakeBackErr.
-func (c *conn) takeBack(cause connection.Cause) (count connection.Tally, err error) {
+func (c *conn) takeBack(loss *connection.Loss) (count connection.Tally, err error) {
 	switch {
-	case liveness.MayBePaused(cause):
+	case liveness.MayBePaused(loss):
 		return count, takeback.ErrAcknowledged
-	case !c.mustReset(cause):
+	case !c.mustReset(loss):
 		return count, nil
 	case !c.plain.Load():
 		return count, errHidden

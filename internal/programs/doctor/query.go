@@ -152,14 +152,22 @@ func (s *Server) queryStreams(ctx context.Context) {
 		Accounts []struct {
 			ID      string   `json:"id"`
 			Streams []Stream `json:"stream_detail"`
+			usage
+			// For an account, these keys have its limits, as unsigned numbers. They are 0 if it has tiers.
+			MaxMemory uint64 `json:"reserved_memory"`
+			MaxDisk   uint64 `json:"reserved_storage"`
 		} `json:"account_details"`
-		Total int `json:"total"` // number of accounts; older servers do not report it
+		usage
+		Limits storageLimits `json:"config"`
+		Total  int           `json:"total"` // number of accounts; older servers do not report it
 	}
 	s.queryPart(ctx, "streams", request{"jsz", map[string]any{"accounts": true, "streams": true, "consumer": true, "config": true, "limit": maxStreamAccounts}}, &jsz)
 	s.answeredJSZ = jsz.ServerID != ""
 	for _, account := range jsz.Accounts {
 		for _, stream := range account.Streams {
 			stream.Account = account.ID
+			stream.accountQuota = stream.Config.quotaIn(account.usage, storageLimits{Memory: int64(account.MaxMemory), Disk: int64(account.MaxDisk)})
+			stream.serverQuota = stream.Config.quotaIn(jsz.usage, jsz.Limits)
 			s.Streams = append(s.Streams, stream)
 		}
 	}
@@ -198,7 +206,7 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 	queries.Wait()
 	s.Accounts = make(map[string]Account)
 	var unanswered []string
-	skipped, skippedKind := 0, gapAccounts
+	skipped := 0
 	for i, name := range names {
 		isComplete := true
 		for _, server := range servers[name] {
@@ -213,8 +221,6 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 		case isComplete, account != "" && !matters(name):
 		case i < maxAccounts:
 			unanswered = append(unanswered, printable(name))
-		case account == "" && inUse[name]: // it may have the publisher
-			skipped, skippedKind = skipped+1, gapOpen
 		default:
 			skipped++
 		}
@@ -223,7 +229,7 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 		s.addGap("the imports and mappings of "+listNames(unanswered)+" (a server has not answered)", tryAgain)
 	}
 	if skipped > 0 {
-		s.addGapOf(skippedKind, "the imports and mappings of "+units.Count(skipped, "account"), "pass the account in which the messages are published: --account NAME")
+		s.addGap("the imports and mappings of "+units.Count(skipped, "account"), "pass the account in which the messages are published: --account NAME")
 	}
 	if account != "" && servers[account] == nil {
 		s.addGap("account "+printable(account)+", which the servers do not list", "check the name; for an account with a JWT, pass its public key")
