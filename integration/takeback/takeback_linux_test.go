@@ -74,13 +74,14 @@ func TestLossAtFiveMessagesASecond(t *testing.T) {
 func TestShortCutCostsNothing(t *testing.T) {
 	testenv.NeedLong(t)
 	forEach(t, []clientKind{guarded, guardedTLS, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
-		s.publishFor(time.Second + rand.N(time.Second))
+		s.publishFor(400 * time.Millisecond) // the silence counts from the last PONG, which is that of the login
 		s.cut(fault.Both)
 		s.publishFor(750 * time.Millisecond)
 		s.heal()
+		healedAt := time.Now()
 		s.publishFor(3 * time.Second)
 		if o := s.finish(); o.lost > 0 {
-			t.Errorf("%d messages are lost", o.lost)
+			t.Errorf("%d messages are lost; the cut was over at %s", o.lost, healedAt.Format("15:04:05.000"))
 		}
 	})
 }
