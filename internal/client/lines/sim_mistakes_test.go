@@ -28,7 +28,7 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 	{"a limit of memory closes the own line", "", "lines/move.go", " && (m.isStale() || m.mustMove())", ""},
 	{"late copies of the main line are forgotten", "", "merge/compare.go", "*m.main.overdue.add(owed.key, 0, owed.at) = owed.value", "_ = owed"},
 	{"a silent second line is in step", "", "merge/compare.go", "if mayLack || hasBroughtNothing {", "if false && (mayLack || hasBroughtNothing) {"},
-	{"a failover delivers messages that were passed over", "", "merge/merge.go", "m.discardBefore(m.passedBefore)", ""},
+	{"a failover delivers messages that were passed over", "", "merge/merge.go", "m.discardPassed()", ""},
 	{"the second line stays open after a pause", "", "merge/merge.go", "min(m.phase, inStep), now", "m.phase, now"},
 	{"a count of equal messages is certain", "", "merge/merge.go", "m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now})", ""},
 

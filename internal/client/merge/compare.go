@@ -102,8 +102,11 @@ func (m *Merge[M]) hasLacked(l *line) bool {
 	return !l.lackedAt.IsZero() && (!m.matchedAt.After(l.lackedAt) || l.answers.Sent.Sub(l.lackedAt) < 2*copyWait)
 }
 
-func (m *Merge[M]) mainLacks() bool {
-	return m.held.hasBefore(moment.Max(m.main.answers.Sent, m.matchedAt).Add(-Overlap)) || m.hasLacked(&m.main) && !m.hasAgreed
+func (m *Merge[M]) mainLacks() bool { return m.holdsOverdue() || m.hasLacked(&m.main) && !m.hasAgreed }
+
+// holdsOverdue reports whether the main line is more than Overlap late with a held message.
+func (m *Merge[M]) holdsOverdue() bool {
+	return m.held.hasBefore(moment.Max(m.main.answers.Sent, m.matchedAt).Add(-Overlap))
 }
 
 // secondLacks excuses the main server's last moments: it does not pass on the messages of its own publishers any more.

@@ -270,10 +270,7 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 	case m.mayLeave() && !isRouteBack: // the main line has only brought messages that came on other routes
 		m.discardBefore(m.lostBefore)
 	case m.mainLacks():
-		if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.missing+m.second.owes.len() > 0 {
-			m.passedBefore = max(m.passedBefore, n+1) // the second line does not show the place of the last messages
-		}
-		m.discardBefore(m.passedBefore)
+		m.discardPassed()
 	}
 	owesEqual := m.second.owes.len() > 0 && m.second.owes.oldest().value.isRepeated
 	if owesEqual || !m.repeatedAt.IsZero() && m.aliveAt().Sub(m.repeatedAt) < copyWait {

@@ -92,17 +92,40 @@ func (m *Merge[M]) discardHeld() {
 	}
 }
 
+// discardPassed is called when a main line that lacks messages has ended. It discards the held messages that could come
+// after a newer one of their publisher.
+//
+// Any message on a slower route is passed over for a moment. So the latest ones stay if the main line lacks only messages
+// from the start, or from a route that has been back for a while.
+func (m *Merge[M]) discardPassed() {
+	if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.missing+m.second.owes.len() > 0 {
+		m.passedBefore = max(m.passedBefore, n+1) // the second line does not show the place of the last messages
+	}
+	hasNeverAgreed, explainedBefore := m.hasLacked(&m.main) && !m.hasAgreed, m.lostBefore
+	if h, n := m.held.newestBefore(m.subscribedAt.Add(Overlap)); h != nil {
+		explainedBefore = max(explainedBefore, n+1)
+	}
+	m.discardBefore(min(explainedBefore, m.passedBefore))
+	if hasNeverAgreed || m.holdsOverdue() {
+		m.discard(m.passedBefore, Overlap) // the deaf window of a line that is not in step ends there
+	}
+}
+
 // discardBefore discards the held messages before a number, as a gap. But a new line may begin with messages that are
 // older than the subscription, or were delivered before Expect.
-func (m *Merge[M]) discardBefore(n uint64) {
+func (m *Merge[M]) discardBefore(n uint64) { m.discard(n, startLength) }
+
+// discard is discardBefore. Only messages that have arrived within unreported after Subscribed may be left out of the gap.
+func (m *Merge[M]) discard(n uint64, unreported time.Duration) {
 	for m.held.first < n {
 		h, _ := m.held.take(m.held.oldest().key)
 		m.discarded.add(h.key, 0, h.at)
-		if h.at.Sub(m.subscribedAt) >= startLength {
+		age := h.at.Sub(m.subscribedAt)
+		if age >= startLength {
 			m.main.lackedAt = h.at
-		} else if !m.hasAgreed {
-			continue
 		}
-		m.gap.addMessage(h.at, 1)
+		if age >= unreported || m.hasAgreed {
+			m.gap.addMessage(h.at, 1)
+		}
 	}
 }
