@@ -1,0 +1,53 @@
+package merge
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// inFlight lets the main line pass over the message on, which is on a slower route.
+func (s *script) inFlight() {
+	s.onSecond(on, off)
+	s.onMain(off)
+}
+
+func TestMessageInFlightSurvivesAnEarlierLostRoute(t *testing.T) {
+	s := newAgreed()
+	s.flow(500*ms, s.onSecond)
+	s.flow(time.Second, s.onMain, s.onSecond)
+	s.inFlight()
+	s.checkFailover(t, nil, []Key{on})
+	if g := s.TakeGap(""); g.Discarded != 10 {
+		t.Errorf("the gap is %+v, want the 10 messages of the lost route", g)
+	}
+}
+
+func TestMessageInFlightSurvivesALateStartOfTheMainLine(t *testing.T) {
+	s := newScript()
+	s.flow(100*ms, s.onSecond)
+	s.flow(200*ms, s.onMain, s.onSecond)
+	s.inFlight()
+	s.checkFailover(t, nil, []Key{on})
+}
+
+// The route may just have come back, so the main line may have brought a newer message of the same publisher.
+func TestPassedMessageOfALostRouteIsDiscarded(t *testing.T) {
+	s := newAgreed()
+	s.flow(500*ms, s.onSecond)
+	s.inFlight()
+	s.checkFailover(t, nil, nil)
+}
+
+func TestFailoverReportsDiscardsAfterTheWindowOfAStart(t *testing.T) {
+	s := newScript()
+	s.wait(Overlap + 50*ms)
+	published := s.now
+	s.inFlight()
+	s.wait(Overlap + 50*ms)
+	s.Promote(s.deliver, s.now)
+	g := s.TakeGap("")
+	if slices.Contains(s.delivered, on) || g.Discarded != 1 || g.From.After(published) || g.To.Before(published) {
+		t.Errorf("the messages are %v, and the gap is %+v", s.delivered, g)
+	}
+}
