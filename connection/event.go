@@ -35,8 +35,8 @@ const (
 	EventRetrying
 	// EventResumed: there is a connection again, and the broker has confirmed all subscriptions, except those that it
 	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, TakenBack, Attempt, PublishersAtRisk,
-	// QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which wraps a
-	// *PermissionError for each of them.
+	// SilentServers, QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which
+	// wraps a *PermissionError for each of them.
 	EventResumed
 	// EventLameDuck: the broker entered lame duck mode: it will stop soon. If the client knows another broker, it moves
 	// there. Sets Server.
@@ -75,6 +75,7 @@ const (
 	EventStoreDelayed
 	// EventProtected: a second server brings the messages of all subscriptions with Redundant, too. They miss nothing
 	// if one server fails. The guard emits it for its own subscriptions, too. Sets Server to the second server.
+	// For 2 minutes after a silent server was left, it also sets PublishersAtRisk and SilentServers.
 	EventProtected
 	// EventUnprotected: a subscription with Redundant depends on one server. It occurs once for each reason, until the
 	// next EventProtected. Sets Server, and Err to the reason: ErrNoCluster or
@@ -158,13 +159,21 @@ type Event struct {
 	// that works again has a window there, too: its server may have lost its routes, and needs up to 2 s more for new
 	// ones. So does a server that has restarted. So DeafTo can be after At: wait until then before you fetch the missed data.
 	//
+	// After a silence, a server of a cluster answers before its routes have caught up. If the client loses that server soon
+	// afterwards, DeafFrom is before that silence.
+	//
 	// If the client had subscribed at a second server before the loss, the window ends there. It is empty if all
 	// subscriptions were protected.
 	DeafFrom, DeafTo time.Time
 	// PublishersAtRisk is true if messages of publishers at the server that was left may be missing, even after DeafTo or
 	// with an empty window. That server may not have passed them on. If it is cut off, it learns of the new subscriptions
-	// only after the cut, when TCP has caught up. That can be after the next EventResumed. Set for Resumed.
+	// only after the cut, when TCP has caught up. That can be after the next EventResumed. Set for Resumed. It is also
+	// set for Protected and Resumed if there are SilentServers.
 	PublishersAtRisk bool
+	// SilentServers has the URLs of servers that were left in the last 2 minutes because they were silent. Messages of
+	// publishers there may be missing, even for a protected subscription. Set for Protected, and for a Resumed at another
+	// server of a cluster. There it does not include the server of Loss.
+	SilentServers []string
 	// QueueGroupsAtRisk is true if this client's members of queue groups may miss messages even after DeafTo. The other
 	// servers of a cluster continue to send a share to the silent server, until they close their routes to it.
 	// docs/production.md#queue-groups has the duration, and what helps. Set for Resumed.
@@ -284,6 +293,9 @@ func (e Event) String() string {
 		}
 	case EventProtected:
 		fmt.Fprintf(&b, ": also subscribed at %s", e.Server)
+		if len(e.SilentServers) > 0 {
+			fmt.Fprintf(&b, "; messages of publishers at %s may still be missed", strings.Join(e.SilentServers, " or "))
+		}
 	case EventLinesDiffer:
 		fmt.Fprintf(&b, ": %s: %s: %v", e.Server, e.Subject, e.Err)
 		if e.Deaf() > 0 {
@@ -316,13 +328,14 @@ func (e Event) String() string {
 // missing describes the messages that may have been missed.
 func (e Event) missing() string {
 	window := fmt.Sprintf("messages published from %s to %s may be missing", e.DeafFrom.Format(timeOfDay), e.DeafTo.Format(timeOfDay))
+	servers := strings.Join(append([]string{"the old server"}, e.SilentServers...), " or at ")
 	switch {
 	case e.Deaf() == 0 && e.PublishersAtRisk:
-		return "no message was missed, except perhaps from publishers at the old server"
+		return "no message was missed, except perhaps from publishers at " + servers
 	case e.Deaf() == 0:
 		return "no message was missed"
 	case e.PublishersAtRisk:
-		return window + ", and later ones from publishers at the old server"
+		return window + ", and later ones from publishers at " + servers
 	}
 	return window
 }

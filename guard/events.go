@@ -165,6 +165,7 @@ func (g *guard) reportLost(c *conn, loss *connection.Loss, o liveness.Outage) {
 	}
 	g.current.State, g.current.Since = connection.StateReconnecting, loss.At
 	unconfirmed := c.unconfirmed()
+	o.RoutesLagSince, o.SilentServers = c.Activity.RoutesLagSince(), g.order.silent.Except(c.address, loss.At)
 	g.outage = outage{Outage: o, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed}
 	g.order.lost, g.order.plan = c, nil
 	lost := connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: unconfirmed}

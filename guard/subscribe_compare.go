@@ -82,6 +82,7 @@ func (m *merger) report(round merge.Round, sum merge.Summary) {
 	}
 	areAllNew := m.extra == nil && sum.Waiting == 0 // no search has been tried for them
 	f.IsJoining, f.Own, f.SearchErr = !round.IsOwnLost && (round.HasSpare || areAllNew), g.current.Server, g.driver.searchErr()
+	f.SilentServers = g.order.silent.Except("", now)
 	if m.extra != nil {
 		f.Extra = m.extra.name
 	}

@@ -60,7 +60,8 @@ func Queue(group string) Option {
 // a second connection, on which the messages of such subscriptions arrive a second time.
 //
 // The subscription is protected from EventProtected until EventUnprotected or EventLinesDiffer. Status.Protection has the
-// present state. With a server that is not in a cluster, the subscription works as it does without the option.
+// present state. With a server that is not in a cluster, the subscription works as it does without the option. If
+// EventProtected has PublishersAtRisk, the protection excludes publishers at its SilentServers.
 //
 // Messages are compared by their content. If equal ones flow, a failover can lose or repeat as many as are on their
 // way between the servers, and reports a deaf window. A Nats-Msg-Id header makes them different.

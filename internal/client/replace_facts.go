@@ -72,6 +72,7 @@ func (cl *Client) updateProtection(own *conn, f merge.Facts, lastSID int64) {
 		return
 	}
 	f.Subs, f.Own = cl.subs.withLines[Always], own.server.String()
+	f.SilentServers = cl.silentServers("")
 	if cl.delivery.spare != nil {
 		f.Extra, f.IsJoining = cl.status.SecondLine, cl.status.SecondLine != ""
 	}
@@ -82,6 +83,16 @@ func (cl *Client) updateProtection(own *conn, f merge.Facts, lastSID int64) {
 	if hasEvent {
 		cl.events.Emit(e)
 	}
+}
+
+// silentServers returns the URLs for Event.SilentServers, without the server at the address except. mu is held.
+func (cl *Client) silentServers(except string) (urls []string) {
+	servers := &cl.dialer.servers
+	for _, address := range servers.silent.Except(except, time.Now()) {
+		entry, _ := servers.entry(address)
+		urls = append(urls, entry.server.String())
+	}
+	return urls
 }
 
 // endProtection is called when the own line has ended, and no spare line is left.

@@ -116,6 +116,7 @@ func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Eve
 	o.IsSameAddress = next.login.address == old.login.address
 	o.HasPeers = o.HasPeers || old.info.Cluster != "" || next.info.Cluster != ""
 	o.HasSubs, o.InGroups = len(cl.subs.bySID) > 0, cl.subs.inGroups > 0
+	o.RoutesLagSince, o.SilentServers = old.RoutesLagSince(), cl.silentServers(old.server.address)
 	o.Describe(e)
 	e.ConfirmedAtRisk = old.info.Cluster != "" && o.HasMoved && !o.HasLeft && cl.cfg.Resend
 }

@@ -68,7 +68,7 @@ func (o *outage) end(to time.Time, gap merge.Gap) liveness.Outage {
 	case sum.Incomplete > 0, hasLacked && sum.LastSubscribed.After(lackedSince):
 		result.To, result.HasPeers = sum.LastSubscribed, true // the spare line relies on routes
 	default:
-		result.IsCovered = true
+		result.IsCovered, result.CoveredSince = true, sum.LastSubscribed
 	}
 	return result
 }

@@ -214,6 +214,7 @@ func (h *host) reportLost(loss *connection.Loss) {
 func (h *host) reportResumed(o liveness.Outage) {
 	o.HasMoved, o.IsSameAddress = h.own.info.ID != h.lost.info.ID, h.own.server == h.lost.server
 	o.HasPeers, o.HasSubs, o.InGroups = true, h.subjects != 0, h.script.has(queueGroup)
+	o.RoutesLagSince = h.lost.check.RoutesLagSince()
 	e := connection.Event{Kind: connection.EventResumed}
 	o.Describe(&e)
 	h.emit(e)

@@ -17,6 +17,8 @@ type Activity struct {
 	noTCP      atomic.Bool   // the kernel has no usable data about the connection
 	wakeOnData atomic.Bool   // wake the Watcher when data arrives
 	wake       chan struct{} // holds a token when the Watcher must check now
+
+	routesLagSince atomic.Pointer[time.Time] // nil until the first silence
 }
 
 // NewActivity returns the Activity of a new connection. The time of the last data is now. Times are stored as durations
@@ -32,6 +34,21 @@ func NewActivity(base time.Time) *Activity {
 func (a *Activity) LastHeard() time.Time {
 	now := time.Now()
 	return now.Add(time.Duration(a.lastByte.Load()) - now.Sub(a.base))
+}
+
+// RoutesLagSince returns Check.RoutesLagSince of the Watcher's last check.
+func (a *Activity) RoutesLagSince() time.Time {
+	if t := a.routesLagSince.Load(); t != nil {
+		return *t
+	}
+	return time.Time{}
+}
+
+func (a *Activity) setRoutesLagSince(t time.Time) {
+	if !t.Equal(a.RoutesLagSince()) {
+		changed := t // only a change allocates
+		a.routesLagSince.Store(&changed)
+	}
 }
 
 // WakeWatcher makes the Watcher check the connection now.

@@ -73,6 +73,7 @@ type Check struct {
 	tcpAtPing       connection.TCPEvidence // Facts.TCP when the first unanswered PING was requested
 	promiseBroken   bool                   // Promise.Broken in the last EventPromise
 	alarmsUntil     time.Time              // when all false alarms are forgotten
+	routes          routeLag
 }
 
 const (
@@ -134,6 +135,7 @@ func (c *Check) Step(f Facts) Decision {
 	}
 	for _, a := range f.Answers {
 		d.Answered(a.Sent, a.At)
+		c.routes.addAnswer(a)
 	}
 	c.lastSignOfLife = c.findSignOfLife(&f)
 	d.Heard(c.lastSignOfLife)
@@ -153,6 +155,9 @@ func (c *Check) Step(f Facts) Decision {
 		c.heldAt = f.Now
 	}
 	result.Loss = c.findLoss(&f, max(interval, result.Promise.Bound))
+	if result.State != heartbeat.StateAlive || result.Loss != nil {
+		c.routes.addSilence(f.LastByte)
+	}
 	regular := f.Unanswered == 0 || !f.Reading // the server must receive PINGs, even while we do not read
 	if isHeld(&f) {
 		interval /= heldPings
@@ -191,6 +196,10 @@ func (c *Check) Step(f Facts) Decision {
 	c.lastStep, c.suspended = f.Now, f.Suspended
 	return result
 }
+
+// RoutesLagSince returns the time from which messages may still wait in the server's routes, because of a recent silence.
+// Without one, it returns the zero time.
+func (c *Check) RoutesLagSince() time.Time { return c.routes.since }
 
 // isHeld reports whether the program delays the reader.
 func isHeld(f *Facts) bool { return !f.Reading && f.Now.Sub(f.LastByte) > readSlack }

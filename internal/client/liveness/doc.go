@@ -38,6 +38,7 @@
 //	watcher        collects the facts, calls check, and applies its decision
 //	activity       counts the data that the reader and the writer transfer
 //	pongs          the time from which messages may be missed
+//	routelag       the same, while the routes of a server may still lag after a silence
 //	learned        passes the measurements of a detector to the next one
 //	proxy          decides whether the connection ends at a proxy; proxy_socket collects the facts
 //	replacement    decides when to close a stale connection

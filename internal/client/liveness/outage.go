@@ -22,6 +22,10 @@ type Outage struct {
 	From  time.Time // PongTimes.DeafFrom at the loss
 	To    time.Time // when a server confirmed the subscriptions, or when data arrived again
 
+	RoutesLagSince time.Time // Check.RoutesLagSince of the old connection
+	CoveredSince   time.Time // with IsCovered: when the second line confirmed its last subscription
+	SilentServers  []string  // the servers other than the old one that were left recently because they were silent
+
 	HasPeers bool // the old or the new server is in a cluster, or is a leaf node
 	HasSubs  bool // the program has subscriptions, or may have
 	InGroups bool // one of them is in a queue group
@@ -37,6 +41,9 @@ type Outage struct {
 func (o Outage) Describe(e *connection.Event) {
 	// A connection that survives has lost nothing. But its server may have lost its routes meanwhile.
 	dependsOnRoutes := o.HasPeers && o.HasSubs
+	if dependsOnRoutes && !o.IsRevived {
+		o.includeRouteLag()
+	}
 	e.DeafFrom, e.DeafTo = o.From, o.To
 	switch {
 	case o.IsCovered, o.IsRevived && !dependsOnRoutes:
@@ -51,8 +58,21 @@ func (o Outage) Describe(e *connection.Event) {
 	}
 	if dependsOnRoutes && o.HasMoved {
 		isProved := o.IsCovered && o.HasLeft // the old server has passed its messages on until the end
-		e.PublishersAtRisk = !isProved
+		e.PublishersAtRisk = !isProved || len(o.SilentServers) > 0
+		e.SilentServers = o.SilentServers
 		e.QueueGroupsAtRisk = o.InGroups && o.Cause.Stale() && !o.HasLeft
+	}
+}
+
+// includeRouteLag adds the messages that may have waited in the routes to the old server since an earlier silence. A second
+// line has only those that were published after it began.
+func (o *Outage) includeRouteLag() {
+	if o.RoutesLagSince.IsZero() || !o.RoutesLagSince.Before(o.From) {
+		return
+	}
+	o.From = o.From.Add(o.RoutesLagSince.Sub(o.From)) // after a suspend, From must stay without a monotonic time
+	if o.IsCovered && o.CoveredSince.After(o.From) {
+		o.IsCovered, o.To = false, o.CoveredSince
 	}
 }
 

@@ -4,6 +4,7 @@ package liveness
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -29,6 +30,18 @@ func (s *SilentServers) Add(address string, now time.Time) {
 func (s *SilentServers) Has(address string, now time.Time) bool {
 	at, ok := s.leftAt[address]
 	return ok && now.Sub(at) < silentMemory
+}
+
+// Except returns the addresses for which Has is true, sorted, and without the given one. Publishers at those servers may not
+// reach a newer subscription yet.
+func (s *SilentServers) Except(address string, now time.Time) (others []string) {
+	for other := range s.leftAt {
+		if other != address && s.Has(other, now) {
+			others = append(others, other)
+		}
+	}
+	slices.Sort(others)
+	return others
 }
 
 // MayHaveSecond reports whether a server may be one of several in a cluster. A single leaf node sends its own name as that

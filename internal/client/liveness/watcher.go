@@ -39,6 +39,7 @@ type Watcher struct {
 // after that, the connection is not stale any more: call Run again.
 func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 	w.check.Bound = w.Bound
+	w.check.routes.since = w.Activity.RoutesLagSince() // a spare line has had another Watcher
 	w.check.Restart(w.Conn.Detector(), time.Now(), w.check.detector != nil)
 	cfg, ok := w.Heartbeat.(heartbeat.Config)
 	eager := ok && cfg.Nearer() // with this heartbeat, arriving data may make the next check due earlier
@@ -58,6 +59,7 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		f.Now, f.LastByte, f.Sent = now, w.Activity.LastHeard(), w.Activity.Sent.Load()
 		f.TCP, f.Window = tcpInfo(w.Transport, w.Activity)
 		d := w.check.Step(f)
+		w.Activity.setRoutesLagSince(w.check.RoutesLagSince())
 		w.Conn.Apply(d, now)
 		if d.Loss != nil {
 			return d.Loss

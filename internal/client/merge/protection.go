@@ -41,6 +41,8 @@ type Facts struct {
 	// Own is the server of the connection that the program knows, and Extra that of the other one.
 	Own, Extra string
 	SearchErr  error // why the last login at a second server has failed, or nil
+	// SilentServers were left recently because they were silent. They may not know the subscriptions of either line yet.
+	SilentServers []string
 
 	// Err is why a subscription is not protected, if that is known. It has the subject Subject.
 	Err       error
@@ -123,7 +125,9 @@ func (p *Protection) Update(f Facts, now time.Time) (e connection.Event, ok bool
 	case f.InStep == f.Subs:
 		isNew := p.State != connection.Protected
 		p.State, p.Err = connection.Protected, nil
-		return connection.Event{Kind: connection.EventProtected, At: now, Server: f.Extra}, isNew
+		e = connection.Event{Kind: connection.EventProtected, At: now, Server: f.Extra}
+		e.PublishersAtRisk, e.SilentServers = len(f.SilentServers) > 0, f.SilentServers
+		return e, isNew
 	case f.IsJoining || isSearching:
 		p.Expect(now)
 		return e, false

@@ -2,6 +2,7 @@ package merge
 
 import (
 	"math/rand/v2"
+	"reflect"
 	"testing"
 	"time"
 
@@ -86,7 +87,7 @@ func TestRestChangesNoSummary(t *testing.T) {
 			full.WakeAll()
 			got, want := resting.compare(scope), full.compare(scope)
 			got.Awake = want.Awake
-			if got != want {
+			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d, step %d:\ngot  %+v\nwant %+v", seed, step, got, want)
 			}
 		}

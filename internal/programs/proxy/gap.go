@@ -35,6 +35,7 @@ func (g *gap) resumed(s *server, now time.Time) connection.Event {
 	o := g.outage
 	mayLackRoutes := g.wasSilentAgain && o.HasPeers && o.HasSubs
 	o.To, o.IsRevived = now, s == g.server || mayLackRoutes
+	o.RoutesLagSince = g.server.Activity.RoutesLagSince()
 	e := connection.Event{Kind: connection.EventResumed, At: now, Loss: g.loss}
 	o.Describe(&e)
 	return e

@@ -165,6 +165,17 @@ func (l *serverList) markSilent(address string) {
 	l.silent.Add(address, time.Now())
 }
 
+// silentURLs returns Event.SilentServers for a client that has left the server old.
+func (l *serverList) silentURLs(old *server) (urls []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	scheme := strings.TrimSuffix(old.url, old.address)
+	for _, address := range l.silent.Except(old.address, time.Now()) {
+		urls = append(urls, scheme+address)
+	}
+	return urls
+}
+
 // markWorking records that an attempt to connect has worked, and how long it took.
 func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
 	l.mu.Lock()

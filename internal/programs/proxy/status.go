@@ -255,6 +255,7 @@ func (st *status) resume(s *session) {
 		g := c.earlier
 		c.since, c.earlier = time.Now(), nil
 		g.include(c.server, s.interest())
+		g.outage.SilentServers = s.proxy.dialer.servers.silentURLs(g.server)
 		e := g.resumed(c.server, c.since)
 		e.Unconfirmed = g.server.evidence().unconfirmed
 		s.withSubs(func(subs *subscriptions) { e.Err = subs.refusal })

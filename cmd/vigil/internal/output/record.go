@@ -63,6 +63,7 @@ type Record struct {
 	// For the event "resumed": members of queue groups may miss messages even after DeafTo.
 	QueueGroupsAtRisk bool `json:"queue_groups_at_risk,omitempty"`
 	// For the event "resumed": messages of publishers at the server that was left may be missing even after DeafTo.
+	// For "protected": the same, for a silent server that was left recently. Text names it.
 	PublishersAtRisk bool `json:"publishers_at_risk,omitempty"`
 	// For events such as "lines differ": the number of messages that were discarded.
 	Dropped int64 `json:"dropped,omitempty"`

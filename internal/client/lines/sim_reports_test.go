@@ -1,0 +1,24 @@
+package lines_test
+
+import (
+	"testing"
+	"time"
+)
+
+// After a short isolation, a server answers PINGs while its routes still wait for TCP. A second fault then loses the
+// messages in them.
+func TestWindowBeginsBeforeARecentSilence(t *testing.T) {
+	const silenceAt = 3 * sec
+	for _, host := range []hostKind{subscriber, noSecondLine, guardOption, proxy} {
+		for _, c := range []struct {
+			lossAt          time.Duration
+			includesSilence bool
+		}{{5 * sec, true}, {20 * sec, false}} {
+			w := run(script{1, host, ms, ms, "c", 0, []fault{{silenceAt, isolate, own, 1300 * ms}, {c.lossAt, isolate, own, 9 * sec}}})
+			last := w.reports[len(w.reports)-1]
+			if w.broken != "" || last.covers(epoch.Add(silenceAt), epoch.Add(silenceAt)) != c.includesSilence {
+				t.Errorf("the last window must include the first silence: %t\n%s", c.includesSilence, w.transcript())
+			}
+		}
+	}
+}
