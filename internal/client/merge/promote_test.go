@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"vigil/internal/client/liveness"
 )
 
 // inFlight lets the main line pass over the message on, which is on a slower route.
@@ -49,5 +51,36 @@ func TestFailoverReportsDiscardsAfterTheWindowOfAStart(t *testing.T) {
 	g := s.TakeGap("")
 	if slices.Contains(s.delivered, on) || g.Discarded != 1 || g.From.After(published) || g.To.Before(published) {
 		t.Errorf("the messages are %v, and the gap is %+v", s.delivered, g)
+	}
+}
+
+// The own server gets the SUB only after a silence. Its routes then bring older messages to the spare line.
+func TestSpareLineThatBeganFirstKeepsTheOrder(t *testing.T) {
+	var delivered []Key
+	set := NewSet(func(_ int, key *Key) { delivered = append(delivered, *key) })
+	sub := set.Add(0, Kind{Lines: OnDoubt})
+	sub.Sent(Own, epoch)
+	var answers [2]liveness.Answers
+	answers[Own].Add(epoch.Add(-time.Second), epoch.Add(-time.Second))
+	compare := func(now time.Time) {
+		set.Begin(Round{Scope: DoubtScope, HasSpare: true}, answers, now)
+		set.Cover(now)
+		set.Compare(now)
+		set.Finish()
+	}
+	now := epoch.Add(time.Second)
+	compare(now)
+	sub.Confirm(Spare, now)
+
+	now = now.Add(3 * time.Second)
+	answers[Own].Add(epoch, now)
+	sub.Receive(Own, off, 0, now)
+	_, hold := sub.Receive(Spare, on, 0, now)
+	*hold = on
+	sub.Receive(Spare, off, 0, now)
+	compare(now)
+	gap := set.Promote(now)
+	if len(delivered) > 0 || gap.Discarded != 1 {
+		t.Errorf("the failover has delivered %v, and its gap is %+v", delivered, gap)
 	}
 }

@@ -173,6 +173,7 @@ func (t *Set[H, M]) Promote(now time.Time) Gap {
 	for _, s := range t.all {
 		s.Wake()
 		if s.merge != nil {
+			s.discardOlderStart()
 			t.saved += s.merge.Promote(s.deliverHeld, now)
 		}
 		s.collectGap()

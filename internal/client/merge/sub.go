@@ -174,6 +174,16 @@ func (s *Sub[H, M]) DeliverHeld() {
 	}
 }
 
+// discardOlderStart is called before a promotion. If the SUB has waited at a silent server, the spare line has begun first.
+// It can then get older messages from the routes of that server at any time, and those must not follow newer ones.
+func (s *Sub[H, M]) discardOlderStart() {
+	ownAt, spareAt := s.at[Own].ConfirmedAt, s.at[Spare].ConfirmedAt
+	wasOwnSilent := s.set.answers[Own].PromptSince.After(spareAt)
+	if wasOwnSilent && !spareAt.IsZero() && ownAt.After(spareAt) {
+		s.merge.discardBefore(s.merge.passedBefore)
+	}
+}
+
 func (s *Sub[H, M]) deliverHeld(m *M) { s.set.deliver(s.Host, m) }
 
 func (s *Sub[H, M]) collectGap() {
