@@ -33,7 +33,7 @@ var longestWait = [...]time.Duration{
 	// An attempt that ends with a late INFO costs the server no more than one with NoRoom.
 	InfoLate: 4 * time.Second,
 	// Before it refuses a login, the server spends 1 ms on a TLS handshake, and 100 ms on a bcrypt password.
-	Rejected: 10 * time.Second,
+	Rejected: 6 * time.Second,
 	// The server did as much work as for Rejected, and did not finish in time. With more attempts, it would finish none.
 	Unfinished: 15 * time.Second, UnfinishedTLS: 15 * time.Second,
 	// A whole login is wasted. But behind a load balancer, the next attempt may reach another server.
@@ -64,6 +64,9 @@ const (
 	// minutes.
 	MaxWaitAtFirst = 500 * time.Millisecond
 	maxWaitLater   = 2 * time.Second
+	// firstRejectedWait makes a refused client try about as often as nats.go does, every 2 s. Each attempt costs the server
+	// a login, and a line in its log.
+	firstRejectedWait = 3 * time.Second
 )
 
 // waitAfterLoss returns the wait before the first attempt after a loss. shortLived is the number of connections in a row
@@ -83,8 +86,11 @@ func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *
 		return random(b.limit(maximum, time.Second<<min((times-1)/2, 10)), rng)
 	case Unsuitable: // the limit doubles with each attempt
 		return upperHalf(b.limit(maximum, b.Base<<min(times-1, 20)), rng)
-	case Rejected: // the limit grows from 2 s to 10 s within 8 minutes
-		return random(b.limit(min(maxWaitLater+since/60, maximum), 2*since), rng)
+	case Rejected:
+		if times == 1 { // the host may have another login for this server
+			return random(b.Base, rng)
+		}
+		return upperHalf(b.limit(maximum, min(firstRejectedWait+since/120, maximum)), rng) // 6 s after 6 minutes
 	case NoAnswer, NotListening, NoInfo:
 		maximum = min(MaxWaitAtFirst+since/500, maximum)
 	}
