@@ -21,6 +21,8 @@ type Activity struct {
 	// mayHaveOldData is set while the connection is stale, if there is no TCP_INFO. The socket may still have data from before
 	// the loss. Then only a read that has waited is a sign of life.
 	mayHaveOldData atomic.Bool
+
+	routesLagSince atomic.Pointer[time.Time] // nil until the first silence
 }
 
 // NewActivity returns the Activity of a new connection. The time of the last data is now. Times are stored as durations
@@ -36,6 +38,21 @@ func NewActivity(base time.Time) *Activity {
 func (a *Activity) LastHeard() time.Time {
 	now := time.Now()
 	return now.Add(time.Duration(a.lastByte.Load()) - now.Sub(a.base))
+}
+
+// RoutesLagSince returns Check.RoutesLagSince of the Watcher's last check.
+func (a *Activity) RoutesLagSince() time.Time {
+	if t := a.routesLagSince.Load(); t != nil {
+		return *t
+	}
+	return time.Time{}
+}
+
+func (a *Activity) setRoutesLagSince(t time.Time) {
+	if !t.Equal(a.RoutesLagSince()) {
+		changed := t // only a change allocates
+		a.routesLagSince.Store(&changed)
+	}
 }
 
 // WakeWatcher makes the Watcher check the connection now.
