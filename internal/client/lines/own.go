@@ -149,7 +149,7 @@ func (m *Machine) endStale() {
 	}
 	isDue := r != nil && r.Due(m.now, m.facts.TCP)
 	isReplaced := isDue && (m.cfg.Adopts || m.probe.isOpen())
-	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack
+	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack()
 	switch {
 	case isSearchOver && !m.facts.IsRefused:
 		m.closeOwn(m.outage.loss)
@@ -173,20 +173,23 @@ func (m *Machine) updateReplacement() {
 	if m.cfg.Adopts {
 		answer = probe{m.facts.Lines[merge.Spare].Server, m.spare.since}
 	}
+	if m.own.recheck.isBack() {
+		answer = probe{m.facts.Lines[merge.Own].Server, m.own.recheck.backAt}
+	}
 	if !answer.isOpen() {
 		return
 	}
 	if m.own.replacement == nil {
+		silentSince := loss.Evidence.LastHeard
+		if loss.Cause == connection.CauseUnheard { // data still arrived, but no PONG
+			silentSince = m.outage.from
+		}
 		m.own.replacement = &liveness.Replacement{
-			Old: m.facts.Lines[merge.Own].Server.ServerID, Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard,
+			Old: m.facts.Lines[merge.Own].Server.ServerID, Cause: loss.Cause, SilentSince: silentSince,
 			Answered: moment.Max(answer.answeredAt, loss.At), MaxPause: m.facts.PausedWait,
 		}
 	}
-	r := m.own.replacement
-	r.New = answer.server.ServerID
-	if m.own.recheck.isBack {
-		r.New = r.Old
-	}
+	m.own.replacement.New = answer.server.ServerID
 }
 
 func (m *Machine) hasGivenUp() bool {

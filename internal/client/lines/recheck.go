@@ -19,13 +19,16 @@ func RecheckWait(rtt time.Duration) time.Duration { return 50*time.Millisecond +
 // come a second later. Leaving would cost the messages that both kernels still have. So the host dials that server again.
 type recheck struct {
 	deadline time.Time // zero until the host has dialled
-	isBack   bool      // the same process has answered
+	backAt   time.Time // when the same process has answered; or zero
 }
+
+func (r recheck) isBack() bool { return !r.backAt.IsZero() }
 
 func (m *Machine) recordRechecked(e Event) {
 	isCurrent := m.isStale() && e.Loss == m.outage.loss
 	if isCurrent && e.Server.ID != "" && e.Server.ID == m.facts.Lines[merge.Own].Server.ID {
-		m.own.recheck.isBack = true
+		m.own.recheck.backAt = m.now
+		m.own.replacement = nil // the wait for TCP begins now
 	}
 }
 

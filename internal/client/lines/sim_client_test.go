@@ -43,6 +43,8 @@ func (d *clientDriver) input(f func()) {
 
 func (d *clientDriver) answer(e lines.Event) { d.work.push(func() { d.step(e) }) }
 
+func (d *clientDriver) pass(e lines.Event) { d.input(func() { d.step(e) }) }
+
 func (d *clientDriver) tick() {
 	if !d.hasTick {
 		d.hasTick = true

@@ -14,6 +14,7 @@ import (
 // driver has what differs between the hosts.
 type driver interface {
 	tick()
+	pass(lines.Event) // an event from another goroutine of the host
 	addFacts(*lines.Facts)
 	do(lines.Action)
 	hasLine(merge.Side) bool // the machine has got its beginning, and not its end
@@ -90,8 +91,8 @@ func (h *host) step(e lines.Event) {
 func (h *host) recheck(a lines.Action) {
 	c := h.own
 	h.after(4*c.up.delay, func() {
-		if c.server.isReachable() && h.driver.hasLine(merge.Own) && c.isOpen() {
-			h.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: c.server.info()})
+		if c.server.isReachable() {
+			h.driver.pass(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: c.server.info()})
 		}
 	})
 }

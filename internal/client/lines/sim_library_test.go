@@ -29,7 +29,8 @@ func (d *libraryDriver) post(f func()) { d.after(ms, func() { d.posted.push(f) }
 
 func (d *libraryDriver) isProxy() bool { return d.script.host == proxy }
 
-func (d *libraryDriver) tick() { d.step(lines.Event{}) }
+func (d *libraryDriver) tick()              { d.step(lines.Event{}) }
+func (d *libraryDriver) pass(e lines.Event) { d.step(e) }
 
 func (d *libraryDriver) hasLine(side merge.Side) bool {
 	return [...]bool{d.inUse.isOpen(), d.extra != nil}[side]
