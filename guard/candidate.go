@@ -53,12 +53,16 @@ func (g *guard) awaitInfo(ctx context.Context, t search.Attempt) (*candidate, er
 }
 
 // recheckWait returns lines.Facts.RecheckWait. A dial of the program's own dialer cannot be cancelled, and nats.go's next
-// dial would have to wait for it.
+// dial would have to wait for it. The caller holds mu.
 func (g *guard) recheckWait(c *conn) time.Duration {
 	if g.hooks.dialer != nil || c.address == inProcess {
 		return 0
 	}
-	return lines.RecheckWait(c.idleRTT())
+	rtt := c.idleRTT()
+	if u, err := url.Parse(g.known.inUse); err == nil && g.clientSpeaksFirst(u) { // the recheck is a whole login then
+		rtt *= 2
+	}
+	return lines.RecheckWait(rtt)
 }
 
 // recheck carries out lines.Recheck for c, whose server has this URL.

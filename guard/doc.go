@@ -54,7 +54,8 @@
 //
 // The guard leaves a paused server with a half-close. If that server continues within 2 minutes, and before Conn.Close, it
 // still reads what was sent to it. Those messages arrive late, after newer ones. Every other silent server gets a reset, and
-// the messages in the socket are discarded. Without Linux's TCP_INFO, that includes a paused one.
+// the messages in the socket are discarded. Without Linux's TCP_INFO, that includes a paused one. A socket that
+// your dialer hides can only be closed.
 //
 // # Close and Drain
 //
@@ -106,9 +107,8 @@
 //
 // Config.OnEvent gets the events of package connection: Connected, Suspect, Alive, Lost with its cause, Retrying,
 // Resumed with the deaf window (the time in which messages may have been missed), Promise (the detection time has
-// changed) and Closed. With TLS or a WebSocket, Unconfirmed of EventLost counts only bytes. The guard also emits Dropped, for
-// held messages that the next server does not accept.
-// nats.go calls the program's own handlers when
+// changed) and Closed. It also gets Dropped, for held messages that the next server does not accept. With TLS or a
+// WebSocket, Unconfirmed of Lost counts only bytes. nats.go calls the program's own handlers when
 // the connection is closed. nats.DisconnectErrHandler gets a *connection.Loss. For a stale connection, errors.Is also
 // finds nats.ErrStaleConnection in it.
 //

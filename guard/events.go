@@ -150,8 +150,9 @@ func (g *guard) onLoss(c *conn, kind lines.EventKind, loss *connection.Loss) {
 	if c.watched.Load() { // c was lost before its subscriptions were confirmed: a failed attempt
 		g.lastErr = loss
 	}
-	if sent := c.published.unconfirmed(); kind == lines.Ended && sent.Messages > 0 { // those that were taken back came first
-		g.outage.unconfirmed, g.outage.takenBack = g.outage.unconfirmed.Plus(sent), connection.Tally{}
+	if kind == lines.Ended && c.published.unconfirmed().Messages > 0 {
+		g.outage.recount(c)
+		g.outage.takenBack = connection.Tally{} // they came first, and are unconfirmed now
 	}
 }
 
@@ -164,7 +165,10 @@ func (g *guard) reportLost(c *conn, loss *connection.Loss, o liveness.Outage) {
 		return // EventClosed reports it
 	}
 	g.current.State, g.current.Since = connection.StateReconnecting, loss.At
-	unconfirmed := c.unconfirmed()
+	unconfirmed, _ := c.published.recount()
+	if !c.plain.Load() {
+		unconfirmed = c.unconfirmedBytes()
+	}
 	o.RoutesLagSince, o.SilentServers = c.Activity.RoutesLagSince(), g.order.silent.Except(c.address, loss.At)
 	g.outage = outage{Outage: o, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed, canResend: c.plain.Load() && g.hooks.options.ReconnectBufSize >= 0}
 	g.order.lost, g.order.plan = c, nil

@@ -19,7 +19,7 @@ func outCountOf(nc *nats.Conn) outCount {
 	return outCount{Messages: int64(stats.OutMsgs), Bytes: int64(stats.OutBytes)}
 }
 
-// outCountLocked is outCountOf for a caller that holds nats.go's lock.
+// outCountLocked is outCountOf for a caller that holds nats.go's lock, and for a closed connection.
 func outCountLocked(nc *nats.Conn) outCount {
 	return outCount{Messages: int64(nc.OutMsgs), Bytes: int64(nc.OutBytes)}
 }

@@ -61,7 +61,7 @@ func (c *conn) linger() {
 	now := time.Now()
 	looksPaused := state.LooksPaused(now)
 	mayBePaused := looksPaused || state.IsLate(now) && !state.TCP.Known
-	if !mayBePaused || c.unconfirmed().Bytes == 0 {
+	if !mayBePaused || !c.hasUnconfirmedMessages() {
 		return
 	}
 	drain := liveness.HalfClose(c.Conn)
@@ -78,6 +78,15 @@ func (c *conn) linger() {
 	case <-drained:
 	case <-time.After(liveness.MaxCloseWait):
 	}
+}
+
+// hasUnconfirmedMessages is for a connection that is closed for good. nats.go's count does not change any more then.
+func (c *conn) hasUnconfirmedMessages() bool {
+	g := c.guard
+	if c.plain.Load() || !g.isClosedForGood() { // an extra connection may still be open
+		return c.unconfirmed().Bytes > 0
+	}
+	return outCountLocked(g.nc).since(*g.confirmed.Load()).Messages > 0
 }
 
 // sendHeldBeforeClose writes the held data to the socket, because there is no next connection. If the socket is full, it

@@ -8,14 +8,18 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
+	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -108,4 +112,33 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	}
 	c.Close()
 	testenv.Await(t, "the end of Close", closed)
+}
+
+// The server ends its output while a write is blocked. That write has had whole messages accepted.
+func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
+	t.Parallel()
+	url, paused := startPausingServer(t, nil)
+	next := natsserver.Start(t, server.Options{})
+	nc, r := connectWith(t, url+","+next.ClientURL(), guard.Config{Heartbeat: never}, nats.DontRandomize())
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	const published = 60_000 // more than the sockets hold, and less than the reconnect buffer
+	var publishing sync.WaitGroup
+	publishing.Go(func() {
+		for range published {
+			if err := nc.Publish("orders", make([]byte, 100)); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	testenv.Eventually(t, "a full socket", func() bool { return guard.Status(nc).TCP.ZeroWindow && guard.Status(nc).TCP.Backoff > 0 })
+	testenv.Must(t, c.(*net.TCPConn).CloseWrite())
+	publishing.Wait()
+	resumed := r.await(connection.EventResumed, 1)
+	testenv.Must(t, nc.Flush())
+	varz := testenv.MustGet[*server.Varz](t)(next.Varz(nil))
+	if lost := published - varz.InMsgs; resumed.Unconfirmed.Messages != lost {
+		t.Errorf("%v unconfirmed, but the next server lacks %d messages", resumed.Unconfirmed, lost)
+	}
 }

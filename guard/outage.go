@@ -40,6 +40,15 @@ type outage struct {
 	canResend bool
 }
 
+// recount updates the unconfirmed messages of c, which is the lost connection or a later attempt.
+func (o *outage) recount(c *conn) {
+	now, before := c.published.recount()
+	o.unconfirmed = o.unconfirmed.Plus(now).Minus(before)
+	if !c.plain.Load() {
+		o.unconfirmed.Bytes = max(o.unconfirmed.Bytes, c.unconfirmedBytes().Bytes)
+	}
+}
+
 // describe sets the deaf window and the risks of e. c is the connection in use now.
 func (o outage) describe(e *connection.Event, c *conn) {
 	server := c.knownIdentity()
@@ -73,7 +82,7 @@ func (g *guard) addSubscriptionsToOutage() {
 func (g *guard) addStaleWritesToOutage(c *conn, takenBack connection.Tally, takeBackErr error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.outage.unconfirmed = c.unconfirmed()
+	g.outage.recount(c)
 	g.outage.takenBack = takenBack
 	g.outage.takeBackErr = takeBackErr
 }
@@ -84,6 +93,7 @@ func (g *guard) addLastWritesToOutage(c *conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c.loginTried.Load() && c == g.conn && g.nc != nil && !g.isClosed() {
+		g.outage.recount(c) // a write may have been in progress at the loss
 		g.outage.all = outCountLocked(g.nc).since(*g.confirmed.Load())
 	}
 }

@@ -24,6 +24,7 @@ type published struct {
 	sent, confirmed connection.Tally
 	beforePing      *connection.Tally // gets sent at the next PING, or nil
 	takenBack       []byte
+	counted         connection.Tally // the result of unconfirmed at the last recount
 }
 
 // add is called after the socket has accepted n bytes of b. offset is its count of bytes before that. b ends with a whole
@@ -85,6 +86,15 @@ func (p *published) unconfirmed() connection.Tally {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.sent.Minus(p.confirmed)
+}
+
+// recount returns the unconfirmed messages, and how many they were at its last call.
+func (p *published) recount() (now, before connection.Tally) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before = p.counted
+	p.counted = p.sent.Minus(p.confirmed)
+	return p.counted, before
 }
 
 // takeBack resets the socket, and keeps the unsent messages for the next connection.

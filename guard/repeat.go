@@ -95,13 +95,18 @@ var temporaryErrors = []error{
 	nats.ErrDisconnected, nats.ErrReconnectBufExceeded, nats.ErrStaleConnection, nats.ErrConnectionReconnecting,
 	nats.ErrFetchDisconnected, nats.ErrTooManyStalledMsgs, jetstream.ErrTooManyStalledMsgs,
 	nats.ErrConsumerLeadershipChanged, jetstream.ErrConsumerLeadershipChanged, jetstream.ErrServerShutdown,
-	nats.ErrConnectionClosed,   // Flush returns it at every reconnect. After a real close, Done ends the call
 	nats.ErrConnectionDraining, // an earlier attempt may still get its answer
 }
+
+// maxErrorDelay is how long after a reconnect a call may still return an error of the old connection.
+const maxErrorDelay = 5 * time.Second
 
 func (c repeatConn) IsTemporary(err error) bool {
 	if errors.Is(err, nats.ErrHeadersNotSupported) { // nats.go also returns it before the first server has sent its INFO
 		return c.State() == repeat.Lost
+	}
+	if errors.Is(err, nats.ErrConnectionClosed) { // Flush returns it at every reconnect; so does another, closed connection
+		return c.State() != repeat.Connected || time.Since(c.g.status().Since) < maxErrorDelay
 	}
 	if e, ok := errors.AsType[*jetstream.APIError](err); ok {
 		return isTemporaryAnswer(e.Code, int(e.ErrorCode), e.Description)

@@ -86,12 +86,39 @@ func TestRepeatThroughFaults(t *testing.T) {
 	})
 }
 
+// Flush returns ErrConnectionClosed at a reconnect. Long after one, that error is from another connection, and final.
+func TestRepeatAfterConnectionClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := natstest.Start(t)
+		nc, r := connectInMemory(t, b, guard.Config{})
+		failOnce := func() error {
+			var attempts atomic.Int64
+			_, err := guard.Repeat(t.Context(), nc, time.Second, func(context.Context) (int, error) {
+				if attempts.Add(1) == 1 {
+					return 0, nats.ErrConnectionClosed
+				}
+				return 0, nil
+			})
+			return err
+		}
+		time.Sleep(time.Minute)
+		if err := failOnce(); !errors.Is(err, nats.ErrConnectionClosed) {
+			t.Errorf("without a reconnect: %v", err)
+		}
+		b.Reset(t)
+		r.await(connection.EventResumed, 1)
+		if err := failOnce(); err != nil {
+			t.Errorf("after a reconnect: %v", err)
+		}
+	})
+}
+
 func TestRepeatErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
 		for first, repeats := range map[error]int64{
 			nats.ErrTimeout: 1, nats.ErrDisconnected: 1, nats.ErrNoStreamResponse: 1, jetstream.ErrNoStreamResponse: 1,
-			nats.ErrConnectionClosed: 1, nats.ErrConnectionReconnecting: 1, nats.ErrFetchDisconnected: 1, nats.ErrHeadersNotSupported: 0,
+			nats.ErrConnectionReconnecting: 1, nats.ErrFetchDisconnected: 1, nats.ErrHeadersNotSupported: 0,
 			&nats.APIError{Code: 503, ErrorCode: 10008}: 1, &jetstream.APIError{Code: 503, ErrorCode: 10008}: 1,
 			&nats.APIError{Code: 409, ErrorCode: 10158}: 1, &jetstream.APIError{Code: 409, ErrorCode: 10158}: 1,
 			&jetstream.APIError{Code: 503, ErrorCode: 10077, Description: "maximum messages exceeded"}: 0,

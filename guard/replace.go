@@ -51,6 +51,8 @@ type staleness struct {
 func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	g, o := c.guard, c.guard.hooks.options
 	c.fillMissing(loss)
+	c.Activity.MarkStale(loss) // before startHolding frees the reader
+	g.root().resolver.Hurry()
 	reconnects := o.AllowReconnect && !g.isDraining()
 	holds = c.canResend()
 	c.stale.Store(&staleness{loss: loss, aliveAgain: make(chan struct{}), delaysWrites: reconnects && !holds && !liveness.MayBePaused(loss)})

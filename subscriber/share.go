@@ -56,6 +56,16 @@ func (s *Subscriber) passRefused(e *PermissionError, connNumber int64) {
 // publisher.DefaultCloseTimeout.
 const confirmTimeout = time.Second
 
+// awaitPaused waits for a paused broker that has unconfirmed messages. The first wait shows whether its PONG is late.
+func (s *Subscriber) awaitPaused() {
+	if status := s.client.Status(); status.Queued.Messages+status.Unconfirmed.Messages > 0 && s.client.Connected() {
+		brief, cancel := context.WithTimeout(context.Background(), confirmTimeout/4)
+		defer cancel()
+		_ = s.client.Barrier(brief) // closeShared reports the messages that are left
+	}
+	s.client.AwaitPaused(context.Background(), time.Now().Add(-confirmTimeout/4))
+}
+
 // closeShared closes a client that also has a publisher. It returns an *UnsentError if messages are left.
 func (s *Subscriber) closeShared(ctx context.Context) error {
 	if status := s.client.Status(); s.client.Connected() && status.Queued.Messages+status.Unconfirmed.Messages > 0 {

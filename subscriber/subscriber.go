@@ -345,11 +345,12 @@ func (s *Subscriber) handleClientEnd(why error) {
 // has their number. Use Drain to handle them first. Close may be called from a handler. It does not wait for handlers
 // that are running. It waits for OnEvent for at most 1 s. A second Close returns nil.
 //
-// After publisher.From, Close first waits up to 1 s until the broker has confirmed all published messages. If some are
-// left, the error wraps a *publisher.UnsentError.
+// After publisher.From, Close first waits until the broker has confirmed all published messages: up to 1 s, or about 5 s if
+// the broker looks paused. If some are left, the error wraps a *publisher.UnsentError.
 func (s *Subscriber) Close() error {
 	timeout := eventTimeout
 	if s.hasPublisher() {
+		s.awaitPaused()
 		timeout += confirmTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)

@@ -38,6 +38,9 @@ func (d *dialer) newSearch(ctx context.Context, r search.Request, old *conn, bef
 	}
 	d.mu.Unlock()
 
+	if r.Reason == search.ForDoubt || old != nil && old.stale.Load() != nil {
+		d.dns.Hurry()
+	}
 	s := &serverSearch{dialer: d, old: old, once: r.Once}
 	host := s.host(d.servers.targets)
 	host.Failed = s.recordFailure

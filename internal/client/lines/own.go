@@ -138,6 +138,9 @@ func (m *Machine) endOwn() {
 
 // endStale keeps a stale line until a better one works: its server may still send what it has queued.
 func (m *Machine) endStale() {
+	if m.facts.Lines[merge.Own].Server.Cluster != "" { // another server will answer soon, and must not wait for the recheck
+		m.beginRecheck()
+	}
 	m.updateReplacement()
 	r := m.own.replacement
 	isSearchOver := !m.cfg.Adopts && m.search.isRunning && m.isDue(m.search.since.Add(MaxSearch))

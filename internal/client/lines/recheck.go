@@ -10,7 +10,7 @@ import (
 )
 
 // RecheckWait returns Facts.RecheckWait for a line whose round trip without load is rtt. An INFO needs two round trips, or
-// three if TLS comes first. The wait must fit into the 200 ms between the default heartbeat's bound and 2 s.
+// three if TLS comes first. A login at another server takes about as long, and runs at the same time.
 func RecheckWait(rtt time.Duration) time.Duration { return 50*time.Millisecond + 3*rtt }
 
 // recheck finds out whether the server of a stale line is still away, before the host leaves it.
@@ -32,18 +32,25 @@ func (m *Machine) recordRechecked(e Event) {
 	}
 }
 
-// awaitsRecheck is called when the stale line could be closed. It reports whether that must wait, and begins the recheck.
-func (m *Machine) awaitsRecheck() bool {
-	c, r := &m.own.recheck, m.own.replacement
-	hasAnswerFromThere := r != nil && (r.New.Address == r.Old.Address || r.New.ID == r.Old.ID)
-	if hasAnswerFromThere || !mayBeOver(m.outage.loss.Cause) || m.facts.RecheckWait == 0 {
-		return false
-	}
-	if c.deadline.IsZero() {
+// beginRecheck dials the old server, once for each loss.
+func (m *Machine) beginRecheck() {
+	c := &m.own.recheck
+	if c.deadline.IsZero() && mayBeOver(m.outage.loss.Cause) && m.facts.RecheckWait > 0 {
 		c.deadline = m.now.Add(m.facts.RecheckWait)
 		m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline})
 	}
-	return !m.isDue(c.deadline)
+}
+
+// awaitsRecheck is called when the stale line could be closed. It reports whether that must wait.
+func (m *Machine) awaitsRecheck() bool {
+	r := m.own.replacement
+	hasAnswerFromThere := r != nil && (r.New.Address == r.Old.Address || r.New.ID == r.Old.ID)
+	if hasAnswerFromThere {
+		return false
+	}
+	m.beginRecheck()
+	deadline := m.own.recheck.deadline
+	return !deadline.IsZero() && !m.isDue(deadline)
 }
 
 // mayBeOver reports whether a line with this cause may only be waiting for TCP's next attempt.

@@ -18,6 +18,9 @@ func (a *Activity) AwaitByte(since time.Time, gone <-chan struct{}) {
 	}
 }
 
+// MarkStale is the first step of AwaitRecovery. Call it earlier if the reader may continue before that.
+func (a *Activity) MarkStale(loss *connection.Loss) { a.mayHaveOldData.Store(!loss.TCP.Known) }
+
 // PollInterval is how often the kernel's data about a stale connection is read.
 const PollInterval = 20 * time.Millisecond
 
@@ -26,7 +29,7 @@ const PollInterval = 20 * time.Millisecond
 func (w *Watcher) AwaitRecovery(loss *connection.Loss, gone <-chan struct{}, poll func(connection.TCPEvidence)) bool {
 	isUnheard := loss.Cause == connection.CauseUnheard
 	w.Activity.wakeOnData.Store(!isUnheard)
-	w.Activity.mayHaveOldData.Store(!loss.TCP.Known)
+	w.Activity.MarkStale(loss)
 	defer w.Activity.mayHaveOldData.Store(false)
 	var ticks <-chan time.Time
 	if isUnheard || poll != nil {
@@ -63,7 +66,9 @@ const maxReadDelay = time.Second
 // before a stale connection is closed.
 func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
 	hasArrived := tcp.Known && tcp.SinceData < min(now.Sub(loss.At)+arrivalTolerance, maxReadDelay)
-	hasUploadResumed := tcp.Acked > loss.TCP.Acked && IsUploading(tcp)
+	// The kernel of a paused server acknowledges a steady flow, too. Only a backlog shows that the link is the limit.
+	mayOnlyBuffer := MayBePaused(loss) && tcp.Unsent == 0
+	hasUploadResumed := tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !mayOnlyBuffer
 	return hasArrived && loss.Cause != connection.CauseUnheard || hasUploadResumed || IsAlive(a, loss, tcp, now)
 }
 

@@ -60,6 +60,11 @@ func TestUploadKeepsTheConnection(t *testing.T) {
 			t.Errorf("%s: IsRecovering is %v", name, got)
 		}
 	}
+	loss.Cause = connection.CauseFrozen
+	steady := connection.TCPEvidence{Known: true, SinceData: time.Minute, Acked: 200, Unacked: 1}
+	if IsRecovering(NewActivity(now), loss, steady, now) {
+		t.Error("a steady flow keeps a paused server")
+	}
 }
 
 // Without TCP_INFO, data that was in the socket at the loss is no sign of life, however late it is read.

@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -18,8 +19,9 @@ type Resolver struct {
 
 	mu sync.Mutex
 	// Guarded by mu.
-	results  map[string]*dnsResult // by host and port
-	isClosed bool
+	results      map[string]*dnsResult // by host and port
+	isClosed     bool
+	hurriesUntil time.Time
 }
 
 // dnsResult has the result of the DNS lookups for a server. Resolver.mu guards it.
@@ -35,6 +37,8 @@ const (
 	// dnsWait is how long a lookup may take before the addresses of an earlier one are used. The name may have moved, and
 	// its old server may still answer. The wait includes the separate lookups after lookUpAgain.
 	dnsWait = lookUpAgain + ParallelDelay
+	// shortDNSWait is enough for a name server nearby.
+	shortDNSWait = 50 * time.Millisecond
 	// lookUpEvery is the minimum time between two lookups of a name.
 	lookUpEvery = 2 * time.Second
 	// lookUpFor limits a lookup. It is long, because a lookup takes some seconds if the first of several DNS servers
@@ -110,18 +114,35 @@ func (r *Resolver) Targets(ctx context.Context, servers []*url.URL, shuffle bool
 	return all
 }
 
+// Hurry is called when a server is silent. It must be replaced within 2 s, even if its machine has run the name server, too.
+// And its old address cannot win against a new one, because it does not answer.
+func (r *Resolver) Hurry() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hurriesUntil = time.Now().Add(lookUpEvery)
+}
+
+// patience returns how long after its beginning a lookup may delay an attempt.
+func (dns dnsResult) patience(isInHurry bool) time.Duration {
+	var dnsErr *net.DNSError
+	hasAnswered := dns.err == nil || errors.As(dns.err, &dnsErr) && dnsErr.IsNotFound // at the last lookup
+	switch {
+	case len(dns.addresses) == 0: // the caller has nothing wrong to use meanwhile
+		return ParallelDelay
+	case isInHurry, !hasAnswered:
+		return shortDNSWait
+	}
+	return dnsWait
+}
+
 // await returns the addresses of a server. A lookup in progress delays it only at its beginning.
 func (r *Resolver) await(ctx context.Context, server string, dns dnsResult) []string {
 	if dns.ended == nil {
 		return slices.Clone(dns.addresses)
 	}
-	wait := dnsWait
-	switch {
-	case len(dns.addresses) == 0: // the caller has nothing wrong to use meanwhile
-		wait = ParallelDelay
-	case dns.err != nil: // the name server was down at the last lookup
-		wait = 0
-	}
+	r.mu.Lock()
+	wait := dns.patience(time.Now().Before(r.hurriesUntil))
+	r.mu.Unlock()
 	select {
 	case <-dns.ended:
 	case <-ctx.Done():

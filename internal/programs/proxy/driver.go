@@ -76,7 +76,7 @@ func (d *driver) step(e lines.Event) {
 
 func (d *driver) facts(now time.Time) (f lines.Facts) {
 	p, own := d.session.proxy, d.session.server
-	f.Lines[merge.Own].Server = lines.Server{ServerID: own.id, InLameDuck: d.inLameDuck}
+	f.Lines[merge.Own].Server = lines.Server{ServerID: own.id, Cluster: own.info.Cluster, InLameDuck: d.inLameDuck}
 	if d.loss != nil {
 		f.TCP, f.PausedWait = liveness.TCPInfo(own.Conn, own.Activity), own.evidence().path.PausedWait(p.cfg.PausedWait)
 		f.RecheckWait = lines.RecheckWait(own.evidence().path.MinRTT)
@@ -100,6 +100,9 @@ func (d *driver) do(a lines.Action) {
 		s.leaveServer(a.Loss)
 	case lines.ReportLost:
 		d.loss, d.isNoted = a.Loss, false
+		if a.Loss.Cause.Stale() {
+			s.proxy.dialer.servers.resolver.Hurry()
+		}
 		s.proxy.status.lose(s, a.Loss)
 		s.proxy.dialer.servers.markFailed(s.server.address)
 	case lines.ReportResumed:
