@@ -42,7 +42,7 @@ func viewOf(c jetstream.ConsumeContext) consumerView {
 	return view
 }
 
-// privatePointer is privateField for a pointer to a private type. It returns the zero Value if there is none.
+// privatePointer is privateField for a pointer to a private type. It returns the zero Value for a nil pointer, or a missing field.
 func privatePointer(owner reflect.Value, name string) reflect.Value {
 	if owner.Kind() != reflect.Pointer || owner.Elem().Kind() != reflect.Struct {
 		return reflect.Value{}

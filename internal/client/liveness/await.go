@@ -76,7 +76,7 @@ func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence
 // second to repeat a lost segment.
 const maxAckGap = 2 * time.Second
 
-// IsUploading reports whether the server's kernel is taking data, and more is to come. A PING waits behind that data, so the
+// IsUploading reports whether the server's kernel is taking data, and more is to come. A PING is sent after that data, so the
 // server cannot have answered yet. Unsent data counts, because BBR often has none in flight.
 func IsUploading(tcp connection.TCPEvidence) bool {
 	hasData := tcp.Unacked > 0 || tcp.Unsent > 0

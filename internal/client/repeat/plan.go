@@ -75,7 +75,7 @@ func (p *plan) poolAt(late lateAnswers) time.Time {
 	return later(due, late.holdUntil(p.latest))
 }
 
-// ownRepeat returns the next repeat that does not need the pool. at is zero if there is none.
+// ownRepeat returns the next repeat that does not need the pool. Without one, at is zero.
 func (p *plan) ownRepeat(late lateAnswers) (at time.Time, s source) {
 	switch {
 	case p.running == 0:
