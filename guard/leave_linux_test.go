@@ -122,6 +122,10 @@ func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
 	nc, r := connectWith(t, url+","+next.ClientURL(), guard.Config{Heartbeat: never}, nats.DontRandomize())
 	c := testenv.Await(t, "the login", paused)
 	defer c.Close()
+	// nats.go's reader must run before the write blocks: it needs the same lock for its start.
+	fmt.Fprint(c, "PING\r\n")
+	for lines := bufio.NewScanner(c); lines.Scan() && lines.Text() != "PONG"; {
+	}
 	const published = 60_000 // more than the sockets hold, and less than the reconnect buffer
 	var publishing sync.WaitGroup
 	publishing.Go(func() {
