@@ -2,8 +2,10 @@ package delivery
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -161,11 +163,17 @@ func TestGroupLosesNothingWhileMembersChange(t *testing.T) {
 			}
 		})
 	}
+	// On a busy machine, the publishers could finish before a member has joined.
+	hasOtherReceiver := func() bool {
+		return slices.ContainsFunc(clients[1:], func(c *testClient) bool { return c.stats.outMsgs.Load() > 0 })
+	}
+	var published atomic.Int64
 	for i := range publishers {
 		pub := addClient(t, b, uint64(i+10), connectLine)
 		publishing.Go(func() {
-			for range batches {
+			for n := 0; n < batches || !hasOtherReceiver() && n < 1000*batches; n++ {
 				pub.feed(t, strings.Repeat("PUB a 1\r\nx\r\n", batch))
+				published.Add(batch)
 			}
 		})
 	}
@@ -176,10 +184,10 @@ func TestGroupLosesNothingWhileMembersChange(t *testing.T) {
 	for _, c := range clients {
 		got += c.stats.outMsgs.Load()
 	}
-	if want := int64(publishers * batches * batch); got != want {
+	if want := published.Load(); got != want {
 		t.Errorf("the members got %d messages, want %d", got, want)
 	}
-	if n := clients[0].stats.outMsgs.Load(); n == int64(publishers*batches*batch) {
+	if !hasOtherReceiver() {
 		t.Error("no other member got a message: the test proves too little")
 	}
 }
