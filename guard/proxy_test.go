@@ -33,10 +33,14 @@ func TestPublishedBehindProxy(t *testing.T) {
 	first, second := natstest.Start(t), natstest.Start(t)
 	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
 	defer proxy.Close()
+	// The receiver has no guard: on a busy machine, a quick heartbeat may leave the second server, too.
+	receiver := testenv.MustGet[*nats.Conn](t)(natsConnect(second.URL()))
+	defer receiver.Close()
+	sub := testenv.MustGet[*nats.Subscription](t)(receiver.SubscribeSync("orders"))
+	testenv.Must(t, receiver.FlushTimeout(patience))
 	second.Freeze(t)
 	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick}, nats.DontRandomize())
 	r.await(connection.EventConnected, 1)
-	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	testenv.Must(t, proxy.Vanish())
 	attempts := r.count(connection.EventRetrying)
 	r.await(connection.EventRetrying, attempts+2) // the guard has checked the stale connection by now
