@@ -2,7 +2,11 @@ package repeat
 
 //vigil:pure
 
-import "time"
+import (
+	"time"
+
+	"vigil/internal/moment"
+)
 
 const (
 	// poolSize limits the burst of repeats that a service gets when it pauses.
@@ -28,7 +32,7 @@ type lateAnswers struct {
 // add records an answer to an attempt that has run for took.
 func (l *lateAnswers) add(now time.Time, took, wait time.Duration) {
 	if took <= wait { // the queue is empty, or this answer is from another service
-		l.until = earlier(l.until, l.last.Add(2*l.wait))
+		l.until = moment.Min(l.until, l.last.Add(2*l.wait))
 		return
 	}
 	l.took = max(took, l.took-now.Sub(l.last))
@@ -40,19 +44,5 @@ func (l *lateAnswers) add(now time.Time, took, wait time.Duration) {
 // holdUntil returns the time until which an attempt may still be in the queue. The factor allows for a service whose
 // members have queues of different lengths.
 func (l lateAnswers) holdUntil(started time.Time) time.Time {
-	return earlier(l.until, started.Add(2*l.took))
-}
-
-func earlier(a, b time.Time) time.Time {
-	if a.Before(b) {
-		return a
-	}
-	return b
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
+	return moment.Min(l.until, started.Add(2*l.took))
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"vigil/internal/moment"
 )
 
 // pollInterval is how often one of the waiting calls checks a lost connection.
@@ -63,7 +65,7 @@ func (c *call[T]) awaitRepeat() {
 		case !isOwnDue && now.Before(poolAt):
 			hasToken = false // the calls that late answers hold back must not save up a burst
 			if !ownAt.IsZero() {
-				poolAt = earlier(poolAt, ownAt)
+				poolAt = moment.Min(poolAt, ownAt)
 			}
 			c.await(timerAt(poolAt), nil)
 		case c.conn.State() == Closing:

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"vigil/internal/moment"
 )
 
 // service has members that each handle one request at a time, even if its caller no longer waits.
@@ -27,7 +29,7 @@ func (s *service) request(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	member := s.random.IntN(len(s.freeAt))
-	done := later(later(s.freeAt[member], s.backAt), time.Now()).Add(s.work)
+	done := moment.Max(moment.Max(s.freeAt[member], s.backAt), time.Now()).Add(s.work)
 	s.freeAt[member] = done
 	s.mu.Unlock()
 	return after(time.Until(done), nil)(ctx)

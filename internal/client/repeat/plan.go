@@ -2,7 +2,11 @@ package repeat
 
 //vigil:pure
 
-import "time"
+import (
+	"time"
+
+	"vigil/internal/moment"
+)
 
 const (
 	// retryWait is the sleep of the plain loop that a call must never fall behind.
@@ -72,7 +76,7 @@ func (p *plan) poolAt(late lateAnswers) time.Time {
 	if p.running == 0 {
 		return due
 	}
-	return later(due, late.holdUntil(p.latest))
+	return moment.Max(due, late.holdUntil(p.latest))
 }
 
 // ownRepeat returns the next repeat that does not need the pool. Without one, at is zero.
@@ -83,7 +87,7 @@ func (p *plan) ownRepeat(late lateAnswers) (at time.Time, s source) {
 	case p.reserveAt.IsZero():
 		return time.Time{}, fromReserve
 	}
-	return later(p.reserveAt, p.poolAt(late)), fromReserve
+	return moment.Max(p.reserveAt, p.poolAt(late)), fromReserve
 }
 
 // resumeWait returns the time from a reconnect to a repeat that was due before it.
