@@ -34,8 +34,8 @@ func (c *candidate) close() {
 }
 
 // awaitInfo connects to a server and waits for its INFO, until ctx ends. nats.go can log in on that connection.
-func (g *guard) awaitInfo(ctx context.Context, t search.Attempt) (*candidate, error) {
-	nc, err := g.open(ctx, "tcp", t.Address, searchDialTimeout)
+func awaitInfo(ctx context.Context, dial dialFunc, t search.Attempt) (*candidate, error) {
+	nc, err := dial(ctx, "tcp", t.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -52,41 +52,12 @@ func (g *guard) awaitInfo(ctx context.Context, t search.Attempt) (*candidate, er
 	return &candidate{Target: t.Target, id: liveness.ServerID{Address: addressOf(nc), ID: info.ID}, answered: time.Now(), conn: nc, info: data}, nil
 }
 
-// recheckWait returns lines.Facts.RecheckWait. A dial of the program's own dialer cannot be cancelled, and nats.go's next
-// dial would have to wait for it. The caller holds mu.
-func (g *guard) recheckWait(c *conn) time.Duration {
-	if g.hooks.dialer != nil || c.address == inProcess {
-		return 0
-	}
-	rtt := c.idleRTT()
-	if u, err := url.Parse(g.known.inUse); err == nil && g.clientSpeaksFirst(u) { // the recheck is a whole login then
-		rtt *= 2
-	}
-	return lines.RecheckWait(rtt)
-}
+// dialFunc makes the connection for an attempt.
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// recheck carries out lines.Recheck for c, whose server has this URL.
-func (g *guard) recheck(c *conn, serverURL string, a lines.Action) {
-	u, err := url.Parse(serverURL)
-	if err != nil {
-		return
-	}
-	ctx, cancel := context.WithDeadline(context.Background(), a.At)
-	defer cancel()
-	attempt := search.Attempt{Target: search.Target{URL: u, Address: addressOf(c.Conn)}, Connected: func() {}}
-	var again *candidate
-	if g.clientSpeaksFirst(u) {
-		again, err = (&trialLogin{guard: g, target: attempt, onAnswer: func() {}}).run(ctx)
-	} else {
-		again, err = g.awaitInfo(ctx, attempt)
-	}
-	if err != nil {
-		return
-	}
-	again.close()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.driver.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: lines.Server{ServerID: again.id}})
+// dialForSearch is the usual dialFunc. It connects as nats.go would.
+func (g *guard) dialForSearch(ctx context.Context, network, address string) (net.Conn, error) {
+	return g.open(ctx, network, address, searchDialTimeout)
 }
 
 // searchDialTimeout keeps the program's timeout for a TCP connect. In a search, a silent address does not delay the others.

@@ -266,13 +266,18 @@ func (c *conn) Close() error {
 		c.guard.onAlive(c)
 	}
 	if c.guard.isClosedForGood() {
-		c.sendHeldBeforeClose()
+		c.closeForGood()
+	} else {
+		c.finishClose()
 	}
+	return nil
+}
+
+func (c *conn) finishClose() {
 	c.closeWith(&connection.Loss{Cause: connection.CauseUnknown, Err: errByNATS})
 	c.keepUnflushed() // after closeWith, which ends a write of release
 	c.guard.addLastWritesToOutage(c)
 	c.allowReport()
-	return nil
 }
 
 var errByNATS = errors.New("nats.go has closed the connection; its own handlers get the reason")

@@ -35,6 +35,10 @@
 // guard also tries the next one. Your own dialer is called one at a time: while it waits, no other server is dialled. If
 // your ReconnectToServerCB chooses a server, nats.go dials that one, without a trial login there.
 //
+// Before the guard leaves a server that is cut off, it dials that server once more. A call of your own dialer cannot be
+// cancelled, so this dial goes directly from the old connection's local address to its remote address. It is omitted if your
+// dialer returns no TCP addresses, or if it wraps the socket of a WebSocket or of nats.TLSHandshakeFirst.
+//
 // The trial login has the options that nats.go has now, also after a change of Conn.Opts or SetServerPool. The guard closes
 // it, and waits up to a round trip plus 250 ms until the server has freed its place. Then nats.go logs in.
 //
@@ -59,13 +63,17 @@
 //
 // # Close and Drain
 //
-// Conn.Close writes the held messages to the stale connection, if that is still open. If the socket is full, it waits for up
-// to nats.FlusherTimeout, or 2 s if the server's machine seems to be gone.
+// Conn.Close writes the held messages to the stale connection, if that is still open. If the socket is full, the guard
+// tries that for up to nats.FlusherTimeout, or 2 s if the server's machine seems to be gone.
 //
 // If a PONG is more than 200 ms late and published messages are unconfirmed, the socket then stays half-closed, so that a
-// paused server can read them. On Linux, Conn.Close waits up to 5 s for that. The socket keeps one goroutine until the server
-// closes it, for at most 2 minutes. If the process exits before that, the answer to the guard's PING causes a reset, and the
-// messages may be lost. Only Conn.Flush shows that they have arrived.
+// paused server can read them. The socket keeps one goroutine until the server closes it, for at most 2 minutes.
+//
+// Conn.Close waits at most 5 s for both steps together, and for the second one only on Linux. They then continue in the
+// background. If the process exits before they end, the messages may be lost. After Lost, the event Closed counts them in
+// Unconfirmed. Only Conn.Flush shows that they have arrived.
+//
+// With TLS or a WebSocket nothing is held, so Conn.Close first waits for a blocked write, as it does without the guard.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled. nats.go then waits 10 s
 // for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s for the last flush.

@@ -91,7 +91,7 @@ func (d *driver) facts(now time.Time) (f lines.Facts) {
 		f.Lines[merge.Own].Server.Address = addressOf(c.Conn)
 		f.TCP, f.PausedWait = liveness.TCPInfo(c.Conn, c.Activity), c.knownPath().PausedWait(g.cfg.PausedWait)
 		f.IsRecovering = liveness.IsRecovering(c.Activity, s.loss, f.TCP, now)
-		f.RecheckWait = g.recheckWait(c)
+		f.RecheckWait = g.recheckOfLocked(c).wait
 		f.IsRefused = d.forProbe != nil && d.forProbe.isRefused(now)
 		f.IsEnding = g.isClosed() || len(g.ncDrains) > 0 || g.parent != nil // an extra connection never reconnects
 	}
@@ -131,7 +131,7 @@ func (d *driver) do(a lines.Action) {
 	case lines.Leave:
 		go d.own.leave(a.Loss) // Owned by the connection. Ends when it is closed.
 	case lines.Recheck:
-		go g.recheck(d.own, g.known.inUse, a) // Owned by the driver. Ends at a.At.
+		go g.recheckOfLocked(d.own).run(a) // Owned by the driver. Ends at a.At.
 	case lines.CloseOwn:
 		go d.own.closeWith(a.Loss) // the same
 	case lines.CloseSpare:

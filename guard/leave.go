@@ -89,6 +89,22 @@ func (c *conn) hasUnconfirmedMessages() bool {
 	return outCountLocked(g.nc).since(*g.confirmed.Load()).Messages > 0
 }
 
+// closeForGood sends the held data, and closes the connection. The program waits for at most liveness.MaxCloseWait. After
+// that, a paused server can still get the data while the process runs.
+func (c *conn) closeForGood() {
+	closed := make(chan struct{})
+	// May outlive the program's Close. Ends after nats.FlusherTimeout and liveness.MaxCloseWait at the latest.
+	go func() {
+		defer close(closed)
+		c.sendHeldBeforeClose()
+		c.finishClose()
+	}()
+	select {
+	case <-closed:
+	case <-time.After(liveness.MaxCloseWait):
+	}
+}
+
 // sendHeldBeforeClose writes the held data to the socket, because there is no next connection. If the socket is full, it
 // waits as long as a write of nats.go would, but only for maxHold if the server's machine seems to be gone.
 func (c *conn) sendHeldBeforeClose() {

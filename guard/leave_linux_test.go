@@ -114,6 +114,32 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	testenv.Await(t, "the end of Close", closed)
 }
 
+// The held messages do not fit into the socket. Close returns all the same, and the server gets them when it continues.
+func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
+	t.Parallel()
+	url, paused := startPausingServer(t, nil)
+	nc, r := connectQuick(t, url, nats.FlusherTimeout(time.Hour), nats.ReconnectBufSize(64<<20))
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	r.awaitNow(connection.EventLost)
+	const published = 20_000
+	payload := make([]byte, 1000)
+	for range published {
+		testenv.Must(t, nc.Publish("orders", payload))
+	}
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		nc.Close()
+	}()
+	testenv.Await(t, "the end of Close", closed)
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != published {
+		t.Errorf("the event does not count %d messages: %v", published, e)
+	}
+	fmt.Fprint(c, "PONG\r\n")
+	expectPublished(t, c, published)
+}
+
 // The server ends its output while a write is blocked. That write has had whole messages accepted.
 func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
 	t.Parallel()

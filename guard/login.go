@@ -98,7 +98,7 @@ type loginDialer struct {
 
 // Dial connects to p.address. It ignores the address from nats.go.
 func (p *loginDialer) Dial(network, _ string) (net.Conn, error) {
-	nc, err := p.guard.open(p.ctx, network, p.address, searchDialTimeout)
+	nc, err := p.guard.dialForSearch(p.ctx, network, p.address)
 	if err == nil {
 		p.connected()
 		context.AfterFunc(p.ctx, func() { nc.Close() })

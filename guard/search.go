@@ -81,13 +81,13 @@ func (s *loginSearch) try(ctx context.Context, t search.Attempt) (*candidate, *s
 			return nil, failure
 		}
 	}
-	next, err := s.guard.awaitInfo(ctx, t)
+	next, err := awaitInfo(ctx, s.guard.dialForSearch, t)
 	return next, failureOf(err, false)
 }
 
 // logIn makes a trial login, and records its result.
 func (s *loginSearch) logIn(ctx context.Context, t search.Attempt) (*candidate, *search.Failure) {
-	trial := &trialLogin{guard: s.guard, target: t, rtt: s.old.idleRTT(), onAnswer: func() {
+	trial := &trialLogin{guard: s.guard, dial: s.guard.dialForSearch, target: t, rtt: s.old.idleRTT(), onAnswer: func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.answered = time.Now()

@@ -22,6 +22,7 @@ const maxTrialClose = 250 * time.Millisecond
 type trialLogin struct {
 	// Fixed after construction.
 	guard    *guard
+	dial     dialFunc
 	target   search.Attempt
 	rtt      time.Duration
 	onAnswer func() // called when the server's first data arrives
@@ -32,7 +33,7 @@ type trialLogin struct {
 // run logs in and closes the connection. It waits until the server has closed it, too, because the connection counts for
 // max_connections until then.
 func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
-	socket, err := l.guard.open(ctx, "tcp", l.target.Address, searchDialTimeout)
+	socket, err := l.dial(ctx, "tcp", l.target.Address)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/rpc"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -35,6 +36,7 @@ type clientKind string
 const (
 	guarded      clientKind = "guard"
 	guardedTLS   clientKind = "guard with TLS"
+	ownDialer    clientKind = "guard with the program's dialer"
 	resending    clientKind = "guard with ResendUnacknowledged"
 	ownClient    clientKind = "publisher"
 	ownClientTLS clientKind = "publisher with TLS"
@@ -130,10 +132,24 @@ func (c *Client) connect(cfg clientConfig) error {
 		return c.connectThroughProxy(urls)
 	}
 	options := []nats.Option{guard.Option(guard.Config{OnEvent: c.events.Add, ResendUnacknowledged: cfg.Kind == resending})}
+	if cfg.Kind == ownDialer {
+		options = slices.Insert(options, 0, nats.SetCustomDialer(wrappingDialer{}))
+	}
 	if secure != nil {
 		options = append(options, nats.Secure(secure))
 	}
 	return c.connectNATS(urls, options...)
+}
+
+// wrappingDialer hides its sockets, and has no timeout.
+type wrappingDialer struct{}
+
+func (wrappingDialer) Dial(network, address string) (net.Conn, error) {
+	nc, err := net.Dial(network, address)
+	if err != nil {
+		return nil, err
+	}
+	return struct{ net.Conn }{nc}, nil
 }
 
 // tls returns nil for a client without TLS.

@@ -73,7 +73,7 @@ func TestLossAtFiveMessagesASecond(t *testing.T) {
 // answer, so the machine must be quiet.
 func TestShortCutCostsNothing(t *testing.T) {
 	testenv.NeedLong(t)
-	forEach(t, []clientKind{guarded, guardedTLS, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
+	forEach(t, []clientKind{guarded, guardedTLS, ownDialer, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
 		s.publishFor(400 * time.Millisecond) // the silence counts from the last PONG, which is that of the login
 		s.cut(fault.Both)
 		s.publishFor(750 * time.Millisecond)

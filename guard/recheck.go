@@ -1,0 +1,89 @@
+package guard
+
+import (
+	"context"
+	"net"
+	"net/url"
+	"time"
+
+	"vigil/internal/client/lines"
+	"vigil/internal/client/search"
+)
+
+// recheck is an attempt to reach the server of a stale transport once more, before the guard leaves it.
+type recheck struct {
+	guard      *guard
+	target     search.Target
+	dial       dialFunc
+	needsLogin bool          // the server sends no INFO before a handshake, which only nats.go can do
+	wait       time.Duration // for lines.Facts.RecheckWait; 0 if the server cannot be tried
+}
+
+// recheckOfLocked returns the recheck for c, whose server nats.go has used last.
+func (g *guard) recheckOfLocked(c *conn) recheck {
+	u, err := url.Parse(g.known.inUse)
+	if err != nil || c.address == inProcess {
+		return recheck{}
+	}
+	r := recheck{
+		guard:      g,
+		target:     search.Target{URL: u, Address: addressOf(c.Conn)},
+		dial:       g.dialForSearch,
+		needsLogin: g.clientSpeaksFirst(u),
+	}
+	if g.hooks.dialer != nil {
+		r.dial = dialBeside(c.Conn, r.needsLogin)
+	}
+	if r.dial == nil {
+		return recheck{}
+	}
+	rtt := c.idleRTT()
+	if r.needsLogin {
+		rtt *= 2 // a login has twice the round trips of an INFO
+	}
+	r.wait = lines.RecheckWait(rtt)
+	return r
+}
+
+// dialBeside returns a dialFunc for the peer of old, which the program's own dialer has made. That dialer cannot be used:
+// its call cannot be cancelled, and nats.go's next dial would have to wait for it.
+//
+// The result is nil if old is no TCP connection. It is also nil for a login if the dialer has wrapped the socket, because
+// the wrapper may encrypt it.
+func dialBeside(old net.Conn, needsLogin bool) dialFunc {
+	local, isTCP := old.LocalAddr().(*net.TCPAddr)
+	_, isBare := old.(*net.TCPConn)
+	if !isTCP || local == nil || local.Port == 0 {
+		return nil
+	}
+	if needsLogin && !isBare {
+		return nil
+	}
+	// If the address belongs to a network within the program, the kernel refuses it, and no packet leaves.
+	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: local.IP, Zone: local.Zone}}
+	return d.DialContext
+}
+
+// run carries out lines.Recheck.
+func (r recheck) run(a lines.Action) {
+	ctx, cancel := context.WithDeadline(context.Background(), a.At)
+	defer cancel()
+	again, err := r.connect(ctx)
+	if err != nil {
+		return
+	}
+	again.close()
+	g := r.guard
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.driver.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: lines.Server{ServerID: again.id}})
+}
+
+func (r recheck) connect(ctx context.Context) (*candidate, error) {
+	attempt := search.Attempt{Target: r.target, Connected: func() {}}
+	if !r.needsLogin {
+		return awaitInfo(ctx, r.dial, attempt)
+	}
+	trial := trialLogin{guard: r.guard, dial: r.dial, target: attempt, onAnswer: func() {}}
+	return trial.run(ctx)
+}
