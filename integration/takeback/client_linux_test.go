@@ -62,6 +62,7 @@ type Client struct {
 type Report struct {
 	IsConnected            bool
 	Unconfirmed, TakenBack int64 // messages, from all EventResumed
+	WasLost                bool
 	Events                 string
 }
 
@@ -76,6 +77,7 @@ func (c *Client) Report(_ struct{}, r *Report) error {
 			r.IsConnected = true
 		case connection.EventLost:
 			r.IsConnected = false
+			r.WasLost = true
 		case connection.EventResumed:
 			r.IsConnected = true
 			r.Unconfirmed += e.Unconfirmed.Messages

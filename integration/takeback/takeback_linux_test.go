@@ -76,12 +76,16 @@ func TestShortCutCostsNothing(t *testing.T) {
 	forEach(t, []clientKind{guarded, guardedTLS, ownDialer, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
 		s.publishFor(400 * time.Millisecond) // the silence counts from the last PONG, which is that of the login
 		s.cut(fault.Both)
-		s.publishFor(750 * time.Millisecond)
+		s.publishFor(1150 * time.Millisecond) // TCP tries again after about 1 s, and then after 2 s
 		s.heal()
 		healedAt := time.Now()
 		s.publishFor(3 * time.Second)
-		if o := s.finish(); o.lost > 0 {
-			t.Errorf("%d messages are lost; the cut was over at %s", o.lost, healedAt.Format("15:04:05.000"))
+		o := s.finish()
+		if o.lost > 0 || s.hasMoved() {
+			t.Fatalf("the client has left its server, or lost messages; the cut was over at %s", healedAt.Format("15:04:05.000"))
+		}
+		if !o.WasLost {
+			t.Skip("SKIP: TCP has tried again before the connection became stale, as BBR does at times")
 		}
 	})
 }
