@@ -13,7 +13,7 @@ type outcome[T any] struct {
 	value       T
 	err         error // the panic, if the function has not returned; nil after runtime.Goexit
 	hasReturned bool
-	took        time.Duration
+	started     time.Time
 }
 
 // attempt calls f and sends its outcome, unless over is closed first.
@@ -33,9 +33,8 @@ func attempt[T any](ctx context.Context, f func(context.Context) (T, error), out
 			o.raise() // there is no caller any more, and a panic must not be hidden
 		}
 	}()
-	start := time.Now()
+	o.started = time.Now()
 	o.value, o.err = f(ctx)
-	o.took = time.Since(start)
 	o.hasReturned = true
 }
 

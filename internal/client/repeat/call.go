@@ -19,6 +19,7 @@ func Do[T any](ctx context.Context, r *Repeater, conn Conn, wait time.Duration, 
 		return f(ctx)
 	}
 	r.once.Do(r.init)
+	r.addCall()
 	ctx, cancel := context.WithCancel(ctx)
 	deadline, _ := ctx.Deadline()
 	c := call[T]{ctx: ctx, shared: r, conn: conn, plan: newPlan(time.Now(), deadline, wait), outcomes: make(chan outcome[T])}
@@ -57,13 +58,14 @@ func (c *call[T]) awaitRepeat() {
 	hasToken := false // of the pool
 	for !c.hasEnded {
 		now := time.Now()
-		late := c.shared.lateAnswers()
-		poolAt := c.plan.poolAt(late)
-		ownAt, own := c.plan.ownRepeat(late)
+		hold := c.shared.holdUntil(c.plan.latest, c.plan.wait)
+		hold = moment.Min(hold, now.Add(c.plan.wait)) // ask again by then: a quick answer can end the hold
+		poolAt := c.plan.poolAt(hold)
+		ownAt, own := c.plan.ownRepeat(hold)
 		isOwnDue := !ownAt.IsZero() && !now.Before(ownAt)
 		switch {
 		case !isOwnDue && now.Before(poolAt):
-			hasToken = false // the calls that late answers hold back must not save up a burst
+			hasToken = false // the calls that are held back must not save up a burst
 			if !ownAt.IsZero() {
 				poolAt = moment.Min(poolAt, ownAt)
 			}
@@ -75,6 +77,8 @@ func (c *call[T]) awaitRepeat() {
 			c.sleep(c.plan.resumeWait())
 		case hasToken:
 			return
+		case isOwnDue && own == fromReserve && c.shared.isSilent():
+			c.plan.spend(own) // a copy of every call would double the load, and the service might never catch up
 		case isOwnDue:
 			c.plan.spend(own)
 			return
@@ -109,6 +113,7 @@ func (c *call[T]) awaitReconnect() {
 	}
 	defer func() { <-c.shared.watcher }()
 	for !c.hasEnded && c.conn.State() == Lost {
+		c.shared.addLost()
 		c.sleep(pollInterval)
 	}
 }
@@ -154,21 +159,29 @@ func (c *call[T]) awaitRunning() {
 
 func (c *call[T]) handle(o outcome[T]) {
 	o.raise()
-	c.plan.end(time.Now())
-	switch ended := c.ctx.Err(); {
-	case ended != nil && errors.Is(o.err, ended):
+	if ended := c.ctx.Err(); ended != nil && errors.Is(o.err, ended) {
 		c.fail(ended)
+		return
+	}
+	c.plan.end(time.Now())
+	switch {
 	case errors.Is(o.err, context.DeadlineExceeded), o.err != nil && c.conn.IsTemporary(o.err):
 		c.lastErr = o.err
+		if c.plan.isRefused {
+			c.shared.addRefusal()
+		}
 	default:
 		c.hasEnded = true
 		c.result = o
-		c.shared.addAnswer(o.took, c.plan.wait)
+		c.shared.addAnswer(o.started, c.plan.wait)
 	}
 }
 
 // fail ends a call without a result.
 func (c *call[T]) fail(why error) {
+	if c.plan.running > 0 && errors.Is(why, context.DeadlineExceeded) {
+		c.shared.addTimeout(c.plan.started)
+	}
 	if c.lastErr != nil && !errors.Is(why, c.lastErr) {
 		why = fmt.Errorf("%w; an attempt has failed with: %w", why, c.lastErr)
 	}

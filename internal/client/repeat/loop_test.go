@@ -158,3 +158,43 @@ func TestLostRequests(t *testing.T) {
 		}
 	})
 }
+
+// inTurn returns an attempt that runs the next of the steps each time.
+func inTurn(steps ...func(context.Context) error) func(context.Context) error {
+	var attempts atomic.Int64
+	return func(ctx context.Context) error { return steps[attempts.Add(1)-1](ctx) }
+}
+
+func TestTimeOfTheRepeatForALostRequest(t *testing.T) {
+	refused := after(0, errAway)
+	lost := after(time.Hour, nil)
+	answered := after(0, nil)
+	check := func(t *testing.T, c *fakeConn, f func(context.Context) error, limit time.Duration) {
+		t.Helper()
+		err := c.do(15*time.Second, f)
+		if err != nil || c.age() > limit {
+			t.Errorf("%v after %v, want a result within %v", err, c.age(), limit)
+		}
+	}
+	run(t, "after a refusal", func(t *testing.T, c *fakeConn) {
+		check(t, c, inTurn(refused, lost, answered), 2*retryWait)
+	})
+	run(t, "another service refuses calls", func(t *testing.T, c *fakeConn) {
+		check(t, c, answered, 0)
+		go func() { _ = c.do(wait/2, refused) }() // ends at its deadline
+		check(t, c, inTurn(lost, answered), wait)
+	})
+	run(t, "another answer has waited for a reconnect", func(t *testing.T, c *fakeConn) {
+		const outage = 3 * time.Second
+		c.state.Store(int64(Lost))
+		time.AfterFunc(outage, func() { c.state.Store(int64(Connected)) })
+		go func() { _ = c.do(0, after(outage, nil)) }() // ends with the outage
+		check(t, c, inTurn(lost, answered), outage+pollInterval+wait)
+	})
+	run(t, "a quick answer follows a late one", func(t *testing.T, c *fakeConn) {
+		const late = 3 * time.Second
+		check(t, c, after(late, nil), late)
+		time.AfterFunc(wait/2, func() { _ = c.do(0, answered) })
+		check(t, c, inTurn(lost, answered), late+2*wait)
+	})
+}

@@ -11,6 +11,8 @@ import (
 const (
 	// retryWait is the sleep of the plain loop that a call must never fall behind.
 	retryWait = time.Second
+	// electionTime is how long JetStream can be without a leader. A call with less time must also use its last second.
+	electionTime = 12 * time.Second
 	// maxReserveWait is longer than an election of JetStream.
 	maxReserveWait = 15 * time.Second
 	// maxResumeWait is the time for answers to the attempts that the client has held while the connection was lost.
@@ -29,6 +31,9 @@ const (
 // plan decides when one call is repeated.
 type plan struct {
 	wait      time.Duration
+	started   time.Time
+	deadline  time.Time // zero for a call without one
+	isRefused bool      // the first attempt has failed within wait
 	attempts  int       // started so far
 	running   int       // attempts that have not ended
 	latest    time.Time // the start of the latest attempt
@@ -42,7 +47,7 @@ func newPlan(now, deadline time.Time, wait time.Duration) plan {
 	if !deadline.IsZero() {
 		keep = min(keep, deadline.Sub(now)/10*9) // the last tenth is for the answer
 	}
-	return plan{wait: wait, reserveAt: now.Add(keep)}
+	return plan{wait: wait, started: now, deadline: deadline, reserveAt: now.Add(keep)}
 }
 
 // start records the start of an attempt.
@@ -55,6 +60,9 @@ func (p *plan) start(now time.Time) {
 // end records the end of an attempt.
 func (p *plan) end(now time.Time) {
 	p.running--
+	if p.attempts == 1 {
+		p.isRefused = now.Sub(p.latest) < p.wait
+	}
 	if p.running == 0 && p.retryAt.IsZero() {
 		p.retryAt = now.Add(retryWait)
 	}
@@ -70,24 +78,36 @@ func (p *plan) spend(s source) {
 	}
 }
 
-// poolAt returns the time from which the call may take a repeat from the pool.
-func (p *plan) poolAt(late lateAnswers) time.Time {
+// poolAt returns the time from which the call may take a repeat from the pool. A running attempt is not repeated
+// before hold.
+func (p *plan) poolAt(hold time.Time) time.Time {
 	due := p.latest.Add(p.wait << min(p.attempts-1, 2))
-	if p.running == 0 {
+	if p.running > 0 {
+		return moment.Max(due, hold)
+	}
+	if !p.isRefused {
 		return due
 	}
-	return moment.Max(due, late.holdUntil(p.latest))
+	hasLittleTime := !p.deadline.IsZero() && p.deadline.Sub(p.started) < electionTime
+	if !hasLittleTime || p.retryAt.Before(p.deadline) {
+		return p.retryAt // an earlier repeat could overtake a call that has less time left
+	}
+	// A plain loop would sleep past the deadline.
+	if lastChance := p.deadline.Add(-p.wait); lastChance.After(p.latest) {
+		return moment.Min(due, lastChance)
+	}
+	return due
 }
 
 // ownRepeat returns the next repeat that does not need the pool. Without one, at is zero.
-func (p *plan) ownRepeat(late lateAnswers) (at time.Time, s source) {
+func (p *plan) ownRepeat(hold time.Time) (at time.Time, s source) {
 	switch {
 	case p.running == 0:
 		return p.retryAt, fromRetry
 	case p.reserveAt.IsZero():
 		return time.Time{}, fromReserve
 	}
-	return moment.Max(p.reserveAt, p.poolAt(late)), fromReserve
+	return moment.Max(p.reserveAt, p.poolAt(hold)), fromReserve
 }
 
 // resumeWait returns the time from a reconnect to a repeat that was due before it.

@@ -38,7 +38,7 @@ type Repeater struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	late      lateAnswers
+	history   history
 	waiting   int  // calls that wait for the pool
 	isProbing bool // a timer will call allowProbe
 }
@@ -51,18 +51,48 @@ func (r *Repeater) init() {
 	r.watcher = make(chan struct{}, 1)
 }
 
-// addAnswer records the result of a call, whose attempt has run for took.
-func (r *Repeater) addAnswer(took, wait time.Duration) {
+// addAnswer records the result of a call, whose attempt began at started.
+func (r *Repeater) addAnswer(started time.Time, wait time.Duration) {
 	r.mu.Lock()
-	r.late.add(time.Now(), took, wait)
+	r.history.addAnswer(answer{started: started, arrived: time.Now()}, wait)
 	r.mu.Unlock()
 	r.refill(repeatsPerAnswer)
 }
 
-func (r *Repeater) lateAnswers() lateAnswers {
+func (r *Repeater) addCall() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.late
+	r.history.lastCall = time.Now()
+}
+
+func (r *Repeater) addLost() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.history.lastLost = time.Now()
+}
+
+func (r *Repeater) addRefusal() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.history.addRefusal(time.Now())
+}
+
+func (r *Repeater) addTimeout(callStarted time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.history.addTimeout(callStarted)
+}
+
+func (r *Repeater) isSilent() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.history.isSilent
+}
+
+func (r *Repeater) holdUntil(started time.Time, wait time.Duration) time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.history.holdUntil(started, wait)
 }
 
 // addWaiting changes the number of calls that wait for the pool.
@@ -83,7 +113,9 @@ func (r *Repeater) allowProbe() {
 		r.isProbing = false
 		return
 	}
-	r.refill(1)
+	if r.history.needsProbe(time.Now()) {
+		r.refill(1)
+	}
 	time.AfterFunc(probeInterval, r.allowProbe)
 }
 
