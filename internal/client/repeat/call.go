@@ -180,7 +180,7 @@ func (c *call[T]) handle(o outcome[T]) {
 // fail ends a call without a result.
 func (c *call[T]) fail(why error) {
 	if c.plan.running > 0 && errors.Is(why, context.DeadlineExceeded) {
-		c.shared.addTimeout(c.plan.started)
+		c.shared.addTimeout(c.plan)
 	}
 	if c.lastErr != nil && !errors.Is(why, c.lastErr) {
 		why = fmt.Errorf("%w; an attempt has failed with: %w", why, c.lastErr)

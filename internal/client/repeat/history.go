@@ -22,6 +22,8 @@ type history struct {
 	isRecovering bool
 	// isSilent is set if a whole call has passed since the last answer. A queue may be longer than the deadlines.
 	isSilent bool
+	// backlogUntil is how long a service that has returned may work on calls that have timed out. No answers show that.
+	backlogUntil time.Time
 }
 
 // addAnswer records the result of a call.
@@ -32,6 +34,7 @@ func (h *history) addAnswer(a answer, wait time.Duration) {
 	if took <= wait {
 		h.lastQuickAnswer = a.arrived
 		h.isRecovering = false
+		h.backlogUntil = time.Time{}
 	}
 	h.late.add(a.arrived, took, wait)
 	h.progress.add(a, h.maxWork(wait))
@@ -43,8 +46,11 @@ func (h *history) addRefusal(now time.Time) {
 }
 
 // addTimeout records that a call has reached its deadline with a running attempt.
-func (h *history) addTimeout(callStarted time.Time) {
-	if h.lastAnswer.Before(callStarted) {
+func (h *history) addTimeout(now time.Time, p plan) {
+	if p.isRefused {
+		h.backlogUntil = now.Add(now.Sub(p.started))
+	}
+	if h.lastAnswer.Before(p.started) {
 		h.isSilent = true
 	}
 }
@@ -60,6 +66,7 @@ func (h *history) maxWork(wait time.Duration) time.Duration {
 // holdUntil returns the time until which a running attempt may still be in the queue of a service.
 func (h *history) holdUntil(started time.Time, wait time.Duration) time.Time {
 	nextAnswerBy := h.progress.movedAt(started).Add(h.maxWork(wait))
+	nextAnswerBy = moment.Max(nextAnswerBy, h.backlogUntil)
 	return moment.Max(nextAnswerBy, h.late.holdUntil(started))
 }
 

@@ -77,10 +77,10 @@ func (r *Repeater) addRefusal() {
 	r.history.addRefusal(time.Now())
 }
 
-func (r *Repeater) addTimeout(callStarted time.Time) {
+func (r *Repeater) addTimeout(p plan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.history.addTimeout(callStarted)
+	r.history.addTimeout(time.Now(), p)
 }
 
 func (r *Repeater) isSilent() bool {

@@ -168,3 +168,19 @@ func TestPauseBeyondTheDeadline(t *testing.T) {
 		}
 	})
 }
+
+// The service also works on the calls that have timed out, so no answers arrive for a while.
+func TestBacklogBeyondTheDeadline(t *testing.T) {
+	run(t, "at capacity", func(t *testing.T, c *fakeConn) {
+		const timeout = 14999 * time.Millisecond
+		s := setting{calls: 300, members: 1}
+		s.work = 200 * time.Millisecond
+		s.gap = s.work + time.Nanosecond
+		s.outage = 13900 * time.Millisecond
+		loop := s.play(timeout, looped)
+		got := s.play(timeout, c.way)
+		if loop.failed == 0 || got.failed > loop.failed {
+			t.Errorf("%d calls failed, and %d in the loop", got.failed, loop.failed)
+		}
+	})
+}
