@@ -48,12 +48,16 @@ import (
 //
 // # Load
 //
-// If all attempts of a call have failed, it is repeated within 1 s, as in a plain loop. All other repeats need the budget
-// of the connection: 4 at first, 2 more a second, 3 for each call that gets a result, and one for each call that has used
-// nine tenths of its time, or 15 s. So n calls make at most 5n + 4 attempts, plus 2 a second, plus those of the plain loop.
+// If all attempts of a call have failed, it is repeated within 1 s. If its first attempt fails within wait, it sleeps for
+// that whole second after each error, as a plain loop does. With a timeout below 12 s, its last sleep may be shorter.
 //
-// While answers arrive later than wait, the service has a queue. A running attempt is then only repeated when it is twice
-// as old as those answers. A service that pauses, or always needs longer than wait, gets repeats and must work them off.
+// All other repeats need the budget of the connection: 4 at first, 2 more a second while no new calls start, 3 for each
+// call that gets a result, and one for each call that has used nine tenths of its time, or 15 s. So n calls make at most
+// 5n + 4 attempts, plus 2 a second, plus those of the plain loop.
+//
+// A running attempt is not repeated while it seems to be in a queue: while older attempts get answers, or while answers
+// arrive later than wait and it is not twice as old as they were. After an outage with errors, it gets at least 1 s.
+// A service that pauses, or always needs longer than wait, gets repeats and must work them off.
 //
 // Retries within call are not counted: turn those of Publish off with jetstream.WithRetryAttempts(0). Stats.Repeats of
 // [Client] counts the repeats.

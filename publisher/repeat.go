@@ -30,9 +30,12 @@ import (
 // their data afterwards. If call panics, Repeat panics with an error that has the value and the stack. If Repeat has
 // already returned, that panic ends the program.
 //
-// If all attempts of a call have failed, it is repeated within 1 s, as in a plain loop. All other repeats need the budget
-// of pub, and wait while late answers show that the service has a queue. n calls make at most 5n + 4 attempts, plus 2 a
-// second, plus those of the plain loop. A service that pauses, or always needs longer than wait, must work off the repeats.
+// If all attempts of a call have failed, it is repeated within 1 s. If its first attempt fails within wait, it sleeps for
+// that whole second after each error, as a plain loop does. With a timeout below 12 s, its last sleep may be shorter.
+//
+// All other repeats need the budget of pub, and wait while answers show that the service has a queue. n calls make at
+// most 5n + 4 attempts, plus 2 a second, plus those of the plain loop. A service that pauses, or always needs longer than
+// wait, must work off the repeats.
 // The field Repeats of [Publisher.Stats] counts them.
 func Repeat[T any](ctx context.Context, pub *Publisher, wait time.Duration, call func(context.Context) (T, error)) (T, error) {
 	return repeat.Do(ctx, &pub.repeater, repeatConn{pub.client}, wait, call)
