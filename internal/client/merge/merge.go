@@ -79,6 +79,7 @@ type pair struct {
 
 	passedBefore   uint64 // the number before which held messages are passed over
 	lostBefore     uint64 // the same, for those after which the main line has brought all for Overlap
+	backlogBefore  uint64 // the same, for those that may have waited in a route since before the second line began
 	missing        int    // the copies that the second line has never brought, also forgotten ones
 	allowedMissing int    // the number of missing copies that the start can explain
 	hasAgreed      bool   // both lines have brought the same messages, at least one
@@ -118,6 +119,7 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 	}
 	d := m.newDebt(key)
 	if held != nil {
+		m.markBacklog(n, d, 0)
 		m.passedBefore, m.matchedAt = max(m.passedBefore, n), moment.Max(m.matchedAt, held.at)
 		if m.isStart(held.at) { // it may only be equal
 			m.addEarly(key, debt{isRepeated: true}, now)
@@ -159,6 +161,7 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 	owed, _ := m.second.owes.take(key)
 	if owed != nil {
 		if !owed.value.isEcho {
+			m.markBacklog(m.held.next, owed.value, now.Sub(owed.at))
 			m.passedBefore, m.matchedAt = m.held.next, now
 		}
 		return false, nil
@@ -171,6 +174,20 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 		return m.admit(key, now), nil
 	}
 	return false, m.held.add(key, size+heldOverhead, now)
+}
+
+// markBacklog is called for a message that both lines have brought. The second line has brought it before the held message
+// with the number n, and later than the main line by lag.
+//
+// If a new line begins to match, or is late, a stalled route to its server may just have recovered. That route first brings
+// its backlog, which can be much older than the line. So only the main line may deliver the earlier held messages.
+func (m *Merge[M]) markBacklog(n uint64, d debt, lag time.Duration) {
+	if m.phase != joining || d.isRepeated {
+		return
+	}
+	if m.matchedAt.IsZero() || lag > Overlap/2 {
+		m.backlogBefore = n
+	}
 }
 
 // admit reports whether the second line delivers a message in place of the main one.
@@ -240,7 +257,8 @@ func (m *Merge[M]) holdsOlderStart() bool {
 // are not in step, the main line must have ended.
 func (m *Merge[M]) DeliverHeld(deliver func(*M)) bool {
 	m.dropLateCopies(m.aliveAt().Add(-Overlap / 2))
-	if m.mainLacks() || m.secondLacks() {
+	holdsBacklog := m.held.first < m.backlogBefore
+	if holdsBacklog || m.mainLacks() || m.secondLacks() {
 		return false
 	}
 	m.flush(deliver)
@@ -272,6 +290,7 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 	case m.mainLacks():
 		m.discardPassed()
 	}
+	m.discard(m.backlogBefore, Overlap)
 	owesEqual := m.second.owes.len() > 0 && m.second.owes.oldest().value.isRepeated
 	if owesEqual || !m.repeatedAt.IsZero() && m.aliveAt().Sub(m.repeatedAt) < copyWait {
 		m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now}) // a count of equal messages is a guess

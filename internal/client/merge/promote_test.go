@@ -84,3 +84,37 @@ func TestSpareLineThatBeganFirstKeepsTheOrder(t *testing.T) {
 		t.Errorf("the failover has delivered %v, and its gap is %+v", delivered, gap)
 	}
 }
+
+// A route to the second server recovers just before the failover. It brings a message from before the second line began.
+func TestBacklogOfARouteIsNotDelivered(t *testing.T) {
+	const old, local Key = 3, 4
+	for name, catchUp := range map[string]func(*script){
+		"before the first copy": func(s *script) {
+			s.onMain(on)
+			s.onSecond(old, on)
+		},
+		"the second line is ahead": func(s *script) {
+			s.onSecond(old, on)
+			s.onMain(on)
+		},
+		"before a late copy": func(s *script) {
+			s.onMain(local, on)
+			s.onSecond(local)
+			s.now = s.now.Add(Overlap)
+			s.onSecond(old, on)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript()
+			s.now = s.now.Add(time.Second)
+			catchUp(s)
+			s.onSecond(off)
+			s.wait(50 * ms)
+			s.SetDoubt(true, s.deliver)
+			s.checkFailover(t, nil, []Key{off})
+			if g := s.TakeGap(""); g.Discarded != 1 {
+				t.Errorf("the gap is %+v, want one message", g)
+			}
+		})
+	}
+}
