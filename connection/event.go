@@ -163,7 +163,8 @@ type Event struct {
 	// afterwards, DeafFrom is before that silence.
 	//
 	// If the client had subscribed at a second server before the loss, the window ends there. It is empty if all
-	// subscriptions were protected.
+	// subscriptions were protected. But if the new server was recently silent, the window lasts until its routes must have
+	// recovered, which can take a minute.
 	DeafFrom, DeafTo time.Time
 	// PublishersAtRisk is true if messages of publishers at the server that was left may be missing, even after DeafTo or
 	// with an empty window. That server may not have passed them on. If it is cut off, it learns of the new subscriptions

@@ -18,7 +18,7 @@
 //  3. Search for a spare line or a probe, and choose the scope (spare.go).
 //  4. Send PINGs, and compare the lines (compare.go).
 //  5. Close or leave the own line, or replace it (own.go). Before that, try a silent server again (recheck.go).
-//     outage.go has the deaf window.
+//     outage.go has the deaf window, and silent.go the servers whose routes may lag.
 //
 // These states of the own line follow from the rules:
 //

@@ -5,6 +5,7 @@ package lines
 import (
 	"time"
 
+	"vigil/internal/client/liveness"
 	"vigil/internal/moment"
 )
 
@@ -45,7 +46,8 @@ type Machine struct {
 	search     searchState
 	merges     merges
 	outage     outage
-	shortLived int // how many own lines in a row have ended within minLasting
+	silent     liveness.SilentServers // by ID: a new process has new routes
+	shortLived int                    // how many own lines in a row have ended within minLasting
 
 	// The state of the present Step.
 	now, next time.Time

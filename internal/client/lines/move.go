@@ -91,6 +91,10 @@ func (m *Machine) continueMove() {
 	v, sum, own := &m.spare.move, m.merges.summary, m.facts.Lines[merge.Own]
 	v.since = moment.First(v.since, m.merges.began)
 	canCompare, isForced := m.hasPeer() && !v.isCutOff, m.now.Sub(v.since) >= settleTime
+	if canCompare && sum.SecondLacks && m.awaitsRoutes() {
+		v.readyAt = time.Time{}
+		return
+	}
 	if canCompare && (sum.SecondLacks || sum.MustStay && !own.Server.InLameDuck) { // the own server is still the better one
 		m.closeSpare(true)
 		return

@@ -20,6 +20,7 @@ type outage struct {
 
 	// These describe the spare line that is being promoted.
 	spare      merge.Summary
+	spareSince time.Time
 	isCovering bool // it has had subscriptions, or there were none to cover
 }
 

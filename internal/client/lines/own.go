@@ -46,7 +46,10 @@ func (m *Machine) isStale() bool { return m.own.state == open && m.isLost() }
 func (m *Machine) recordOpened(e Event) {
 	if m.isLost() {
 		m.shortLived++
-		m.resume(m.outage.end(e.At, e.Gap))
+		o := m.outage.end(e.At, e.Gap)
+		answeredAt := moment.First(m.outage.spareSince, e.At)
+		o.RoutesBackAt = m.silent.RoutesBackAt(m.facts.Lines[merge.Own].Server.ID, answeredAt)
+		m.resume(o)
 	}
 	m.own, m.need, m.merges.isOutdated = ownLine{state: open, since: m.now}, need{}, true
 	m.merges.summary.Waiting = 0 // they are new at this server
@@ -94,6 +97,7 @@ func (m *Machine) lose(e Event) {
 	if !m.cfg.Adopts { // the subscriptions that the host does not know may have lacked messages, too
 		m.outage.from, _ = widen(e.DeafFrom, m.merges.summary.BehindSince)
 	}
+	m.recordSilentOwn()
 	m.do(Action{Kind: ReportLost, Loss: e.Loss, Outage: liveness.Outage{Cause: e.Loss.Cause, From: m.outage.from}})
 }
 
@@ -219,6 +223,7 @@ func (m *Machine) replaceOwn() {
 		m.startComparison(m.merges.round)
 	case m.spare.isOpen():
 		m.outage.recordSpare(m.merges.summary, m.spare.move.behindSince, m.own.leaving.hadAll)
+		m.outage.spareSince = m.spare.since
 		m.own, m.spare, m.merges.summary = ownLine{state: promoting}, spareLine{}, merge.Summary{}
 		m.do(Action{Kind: Promote})
 	case m.hasGivenUp():

@@ -155,6 +155,7 @@ func (d *libraryDriver) do(a lines.Action) {
 		d.outage = a.Outage
 		d.reportLost(a.Loss)
 	case lines.ReportResumed:
+		d.outage.RoutesBackAt = a.Outage.RoutesBackAt
 		d.resume(a.Outage.To, a.Outage.IsRevived)
 	}
 }

@@ -1,6 +1,7 @@
 package lines_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -19,6 +20,19 @@ func TestWindowBeginsBeforeARecentSilence(t *testing.T) {
 			if w.broken != "" || last.covers(epoch.Add(silenceAt), epoch.Add(silenceAt)) != c.includesSilence {
 				t.Errorf("the last window must include the first silence: %t\n%s", c.includesSilence, w.transcript())
 			}
+		}
+	}
+}
+
+// A server that was cut off answers before its routes work. Until then it can lack the messages of any publisher.
+func TestWindowLastsUntilTheNewServerHasItsRoutes(t *testing.T) {
+	isolation := fault{3 * sec, isolate, own, 7 * sec}
+	routesBackAt := epoch.Add(isolation.settledAt())
+	for _, host := range []hostKind{subscriber, redundant, noSecondLine, guardOption, guardSubscribe} {
+		w := run(script{1, host, ms, ms, "a", twoServers, []fault{isolation, {11 * sec, kill, own, 20 * sec}}})
+		isCovered := slices.ContainsFunc(w.reports, func(r report) bool { return r.covers(routesBackAt, routesBackAt) })
+		if w.broken != "" || !isCovered {
+			t.Errorf("a window must last until %v:\n%s", isolation.settledAt(), w.transcript())
 		}
 	}
 }

@@ -180,3 +180,24 @@ func shrink(w *world) *world {
 	}
 	return w
 }
+
+// The lame duck sends the host to another server while the routes of the isolated one recover.
+func TestLameDuckAfterAnIsolation(t *testing.T) {
+	for seed := range testenv.Pick[uint64](200, 1000, 3000) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		isolation := fault{3 * sec, isolate, oneOf(r, own, spare), 2500*ms + upTo(r, 5*sec)}
+		stop := fault{isolation.at + isolation.length + upTo(r, 2*sec), lameDuck, own, oneOf(r, 3*sec, 6*sec)}
+		w := run(script{
+			seed:       seed,
+			host:       oneOf(r, subscriber, redundant, guardSubscribe),
+			link:       ms,
+			route:      oneOf(r, ms, 10*ms),
+			publishers: oneOf(r, "abc", "ab", "bc", "ac", "b"),
+			with:       oneOf(r, 0, twoServers),
+			faults:     []fault{isolation, stop},
+		})
+		if w.broken != "" {
+			t.Fatalf("seed %d breaks the rule %q:\n%v", seed, w.broken, w.transcript())
+		}
+	}
+}

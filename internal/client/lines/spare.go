@@ -74,6 +74,7 @@ func (m *Machine) dropUselessSpare() {
 
 // closeSpare closes the spare line. After an early failure its search continues, so that the waits grow.
 func (m *Machine) closeSpare(hasFailed bool) {
+	m.recordSilentSpare()
 	m.do(Action{Kind: CloseSpare, HasFailed: hasFailed})
 	if m.search.reason == search.ForAlways && m.now.Sub(m.spare.since) >= minLasting {
 		m.stopSearch()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/moment"
 )
 
 const (
@@ -23,6 +24,7 @@ type Outage struct {
 	To    time.Time // when a server confirmed the subscriptions, or when data arrived again
 
 	RoutesLagSince time.Time // Check.RoutesLagSince of the old connection
+	RoutesBackAt   time.Time // SilentServers.RoutesBackAt of the new server
 	CoveredSince   time.Time // with IsCovered: when the second line confirmed its last subscription
 	SilentServers  []string  // the servers other than the old one that were left recently because they were silent
 
@@ -45,7 +47,10 @@ func (o Outage) Describe(e *connection.Event) {
 		o.includeRouteLag()
 	}
 	e.DeafFrom, e.DeafTo = o.From, o.To
+	mayLackRoutes := o.HasMoved && o.RoutesBackAt.After(o.From)
 	switch {
+	case dependsOnRoutes && mayLackRoutes: // a second line proves nothing about publishers that were quiet
+		e.DeafTo = moment.Max(o.To, o.RoutesBackAt).Add(SubscriptionSpread)
 	case o.IsCovered, o.IsRevived && !dependsOnRoutes:
 		e.DeafFrom = o.To
 	case o.IsRevived, dependsOnRoutes && o.IsSameAddress && (o.HasMoved || o.Cause.Stale()): // restarted, or was cut off

@@ -14,7 +14,7 @@ const silentMemory = 2 * time.Minute
 
 // SilentServers has the addresses of servers that were left because they were silent. They are the last choice for a
 // while: their routes may still hold messages for the old subscriptions, and a client that returns would get those twice.
-// The zero value is empty.
+// The zero value is empty. A caller that must tell processes apart uses their IDs in place of addresses.
 type SilentServers struct{ leftAt map[string]time.Time }
 
 // Add records that a connection to address was closed because it was stale.
@@ -42,6 +42,17 @@ func (s *SilentServers) Except(address string, now time.Time) (others []string) 
 	}
 	slices.Sort(others)
 	return others
+}
+
+// RoutesBackAt returns when the routes of a server have recovered at the latest, or the zero time if it was not silent. Add
+// must have got the beginning of the silence. The cut was over at answeredAt, and TCP may wait as long again.
+func (s *SilentServers) RoutesBackAt(id string, answeredAt time.Time) time.Time {
+	if id == "" || !s.Has(id, answeredAt) {
+		return time.Time{}
+	}
+	silence := answeredAt.Sub(s.leftAt[id])
+	wait := min(silence, silentMemory-silence)
+	return answeredAt.Add(wait + routeRecovery)
 }
 
 // MayHaveSecond reports whether a server may be one of several in a cluster. A single leaf node sends its own name as that

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
@@ -104,5 +105,32 @@ func TestResumeNamesARefusedSubscription(t *testing.T) {
 	answerPings(client, server)
 	if e := p.awaitReconnect(t); !strings.Contains(e.String(), refusal) {
 		t.Error(e)
+	}
+}
+
+func TestReturnToASilentServerWaitsForItsRoutes(t *testing.T) {
+	t.Parallel()
+	const sub = "SUB a 1\r\n"
+	a, b := startFake(t, clusterInfo("a"), nil), startFake(t, clusterInfo("b"), nil)
+	p := start(t, Config{Servers: a.url, Heartbeat: short, PausedWait: -1})
+	client, server := a.loginWith(t, p, sub)
+	a.isSilent.Store(true)
+	announce(t, server, b)
+	countLines(client, "")
+	client.Close()
+
+	client, server = b.loginWith(t, p, sub)
+	answerPings(client, server)
+	p.events.NextThat(t, "resume at b", func(e connection.Event) bool { return e.Kind == connection.EventResumed && e.Server == b.url })
+	a.isSilent.Store(false)
+	b.isSilent.Store(true)
+	server.Close()
+	p.awaitClients(t, 0)
+	client.Close()
+
+	answerPings(a.loginWith(t, p, sub))
+	e := p.events.NextThat(t, "resume at a", func(e connection.Event) bool { return e.Kind == connection.EventResumed && e.Server == a.url })
+	if e.DeafTo.Sub(e.At) < 2*time.Second {
+		t.Errorf("at %v: %v", e.At, e)
 	}
 }

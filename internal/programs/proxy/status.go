@@ -35,6 +35,7 @@ type status struct {
 
 	// Guarded by mu.
 	roster
+	silent       liveness.SilentServers // by ID, since a session's machine ends with it
 	hintedAt     time.Time
 	missed       int // events that were dropped since the last one
 	attempts     eventfilter.Filter
@@ -230,6 +231,9 @@ func (st *status) beginGap(s *session, c *clientState, loss *connection.Loss) {
 	if c.hangs() { // the server was silent because it got no PINGs
 		c.stale.lastHeard = loss.At
 	}
+	if loss.Cause.Stale() {
+		st.silent.Add(c.server.id.ID, known.deafFrom)
+	}
 	c.stale.include(c.server, s.interest())
 	st.emitFor(c, connection.Event{Kind: connection.EventLost, At: loss.At, Loss: loss, Unconfirmed: known.unconfirmed})
 }
@@ -256,6 +260,7 @@ func (st *status) resume(s *session) {
 		c.since, c.earlier = time.Now(), nil
 		g.include(c.server, s.interest())
 		g.outage.SilentServers = s.proxy.dialer.servers.silentURLs(g.server)
+		g.outage.RoutesBackAt = st.silent.RoutesBackAt(c.server.id.ID, c.since)
 		e := g.resumed(c.server, c.since)
 		e.Unconfirmed = g.server.evidence().unconfirmed
 		if e.Unconfirmed.Messages > 0 && liveness.IsCutOff(g.loss) {
