@@ -77,6 +77,7 @@ func (g *guard) emitConnected(c *conn) {
 	if e := g.connectedEvent; e != nil && g.inUse == c {
 		e.Server = c.name()
 		if e.Kind == connection.EventResumed {
+			g.outage.RoutesBackAt = g.order.silentIDs.RoutesBackAt(c.knownIdentity().id, e.At)
 			g.outage.describe(e, c)
 		}
 		g.connectedEvent = nil

@@ -21,7 +21,8 @@ const (
 // serverOrder has the facts that change nats.go's order of servers. Its addresses have the form of eventName.
 type serverOrder struct {
 	silent    liveness.SilentServers
-	hasSilent bool // silent was used
+	hasSilent bool                   // silent was used
+	silentIDs liveness.SilentServers // by server_id, from the beginning of the silence: their routes may lag
 
 	lost *conn           // the last transport that was lost, until plan is made for it
 	plan []search.Target // nats.go tries each of these once, and then chooses itself
@@ -51,6 +52,14 @@ func (c *conn) avoidServer() {
 	defer g.mu.Unlock()
 	g.order.silent.Add(c.dialledAddress(), time.Now())
 	g.order.hasSilent = true
+}
+
+// recordSilence is called when c becomes stale. A later change to its server has a longer deaf window.
+func (c *conn) recordSilence() {
+	g := c.guard.root()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.order.silentIDs.Add(c.knownIdentity().id, c.deafFrom())
 }
 
 // secondLineAddress returns the address of the second line, or "" if none works. The caller holds mu.

@@ -62,6 +62,7 @@ func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	if g.parent != nil { // its parent may close the extra connection at any time
 		c.avoidServer()
 	}
+	c.recordSilence()
 	g.onLoss(c, lines.Stale, loss)
 	g.addSubscriptionsToOutage()
 	return holds

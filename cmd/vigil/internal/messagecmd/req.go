@@ -52,8 +52,9 @@ With --replies N, the first N replies are printed; with 0, all of them. --timeou
 the limit for the first reply, --reply-timeout for the start of each further one.
 
 With --repeat-after, a request without a reply is sent again: after that time, after
-twice that, and then every four times that, until --timeout. This includes a SUBJECT
-without subscribers. Use it only if a second execution of the request does no harm.
+twice that, and then every four times that, until --timeout. A SUBJECT without
+subscribers is tried every second. Use it only if a second execution of the request
+does no harm.
 
 Exit status 3 means that too few replies arrived in time or, with --wait-for-empty,
 no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
