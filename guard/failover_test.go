@@ -21,6 +21,7 @@ import (
 	"vigil/guard"
 	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -275,5 +276,24 @@ func TestSavedMessages(t *testing.T) {
 	r.awaitMove(b[0].URL())
 	if n := guard.Client(nc).Report().Stats.Saved; n != 1 {
 		t.Errorf("%d messages were saved, want 1:\n%v", n, r)
+	}
+}
+
+// A server that was silent can answer before its routes work again.
+func TestReturnToASilentServerWidensTheWindow(t *testing.T) {
+	t.Parallel()
+	b := natstest.StartCluster(t, 2)
+	nc, r := connectWith(t, b[0].URL()+","+b[1].URL(), guard.Config{PausedWait: time.Millisecond}, nats.DontRandomize())
+	testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("s"))
+	testenv.Must(t, nc.FlushTimeout(patience))
+	b[0].BlackHole(t, brokertest.Both)
+	r.awaitMove(b[0].URL())
+	b[0].Heal(t)
+	b[1].Kill(t)
+	e, _ := r.First(t, "the return", 0, func(e eventlog.Entry) bool {
+		return e.Kind == connection.EventResumed && e.Server == b[0].URL() && e.PublishersAtRisk
+	})
+	if wait := e.DeafTo.Sub(e.Event.At); wait < 3*time.Second {
+		t.Errorf("the window ends %v after the event, want the silence plus 2 s:\n%v", wait, r)
 	}
 }

@@ -20,6 +20,7 @@ func (v *supervisor) facts(now time.Time) lines.Facts {
 	f.HasOnDoubt = cl.mayHaveSpare(own) && cl.subs.withLines[OnDoubt] > 0 && cl.cfg.SecondLine
 	f.PausedWait = own.tracker.path.PausedWait(cl.cfg.PausedWait)
 	f.RecheckWait = lines.RecheckWait(own.tracker.path.MinRTT)
+	f.IsPublishingPaused = own.out.isPaused
 	isLeavingWithData := own.out.leaving != nil && own.tracker.unconfirmed().Messages > 0
 	f.Exchanged = cl.counters.inMessages.Load() + own.tracker.confirmed.Messages
 	doubt, hasUseForDoubt := cl.silence.Doubt(own.LastHeard(), own.askedAt(now), own.tracker.answered), f.HasAlways || f.HasOnDoubt || spare != nil

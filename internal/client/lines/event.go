@@ -51,6 +51,8 @@ type Facts struct {
 	HasAlways, HasOnDoubt bool
 	// Since the last comparison began, a subscription has changed or woken, or the held messages have passed their limit.
 	HasNews, IsFull bool
+	// Published messages wait until the move ends, or the spare line does.
+	IsPublishingPaused bool
 
 	// While the own line is stale.
 	TCP          connection.TCPEvidence

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
 	"vigil/internal/moment"
 )
 
@@ -102,6 +103,9 @@ func (m *Machine) record(e Event) {
 		m.recordRechecked(e)
 	case Left:
 		m.own.leaving = leaving{began: m.now, checkedAt: m.now, exchanged: m.facts.Exchanged, hadAll: m.merges.summary.HasAll()}
+	}
+	if m.facts.Lines[merge.Own].Server.InLameDuck {
+		m.own.lameDuckSince = moment.First(m.own.lameDuckSince, m.now)
 	}
 }
 

@@ -30,6 +30,8 @@ type ownLine struct {
 	// replacement decides when to close the line. It is nil unless the line is stale, and a server has answered.
 	replacement *liveness.Replacement
 	recheck     recheck
+
+	lameDuckSince time.Time // when its server announced lame duck mode, or zero
 }
 
 // probe shows that a server answers, for a host that does not adopt. The zero value is no probe.

@@ -35,7 +35,7 @@ func (m *Machine) recordRechecked(e Event) {
 // beginRecheck dials the old server, once for each loss.
 func (m *Machine) beginRecheck() {
 	c := &m.own.recheck
-	if c.deadline.IsZero() && mayBeOver(m.outage.loss.Cause) && m.facts.RecheckWait > 0 {
+	if c.deadline.IsZero() && m.needsRecheck() && m.facts.RecheckWait > 0 {
 		c.deadline = m.now.Add(m.facts.RecheckWait)
 		m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline})
 	}
@@ -53,7 +53,15 @@ func (m *Machine) awaitsRecheck() bool {
 	return !deadline.IsZero() && !m.isDue(deadline)
 }
 
-// mayBeOver reports whether a line with this cause may only be waiting for TCP's next attempt.
-func mayBeOver(cause connection.Cause) bool {
-	return cause == connection.CauseHostGone || cause == connection.CauseUnheard || cause == connection.CauseStale
+// needsRecheck reports whether the host might close a line that only waits for TCP's next attempt.
+func (m *Machine) needsRecheck() bool {
+	switch m.outage.loss.Cause {
+	case connection.CauseHostGone, connection.CauseUnheard, connection.CauseStale:
+		return true
+	case connection.CauseFrozen:
+		// Just after a cut, the server's kernel can acknowledge the PINGs before it sends its own data again. That looks
+		// like a pause. PausedWait gives it the time, but a spare line with all messages ends that wait.
+		return m.spareHasAll()
+	}
+	return false
 }

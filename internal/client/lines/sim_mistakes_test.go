@@ -42,6 +42,7 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 	{"the guard leaves a paused server", "guard waits for a paused server", "lines/own.go", "m.facts.PausedWait", "0"},
 	{"both lines stay at one server", "guard moves to the second server", "lines/move.go", "\t\tm.handOver()", ""},
 	{"the old server is not tried again", "short cut of the guard", "lines/recheck.go", "m.own.recheck.backAt = m.now", ""},
+	{"a cut never looks like a pause", "short cut looks like a pause", "lines/recheck.go", "return m.spareHasAll()", "return false"},
 	{"a paused server is left for a silent one", "both servers fail", "lines/own.go", " && m.doesSpareAnswer()", ""},
 	{"no wait for the same server", "cut heals", "../failover/replacement.go", "min(silence+time.Second,", "min(silence*0,"},
 	{"the proxy leaves a paused server", "proxy waits for a paused server", "lines/own.go", "m.facts.PausedWait", "0"},

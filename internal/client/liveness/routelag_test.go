@@ -94,3 +94,21 @@ func TestCoveredMoveNamesEarlierSilentServers(t *testing.T) {
 		t.Errorf("got %q", e)
 	}
 }
+
+func TestSecondSilenceDoesNotShortenTheWaitForRoutes(t *testing.T) {
+	const s = time.Second
+	now := time.Now()
+	for _, c := range []struct{ firstAgo, secondAgo, want time.Duration }{
+		{20 * s, 3 * s, 20 * s},
+		{3 * s, 20 * s, 20 * s}, // the sessions of a proxy report in any order
+		{100 * s, 3 * s, time.Minute},
+		{200 * s, 3 * s, 3 * s},
+	} {
+		var silent SilentServers
+		silent.Add("a", now.Add(-c.firstAgo))
+		silent.Add("a", now.Add(-c.secondAgo))
+		if got := silent.RoutesBackAt("a", now).Sub(now); got != c.want+routeRecovery {
+			t.Errorf("silences %v and %v ago: got %v, want %v", c.firstAgo, c.secondAgo, got, c.want+routeRecovery)
+		}
+	}
+}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"vigil/internal/moment"
 )
 
 // silentMemory is how long the routes to a silent server can hold messages. nats-server closes a stalled route sooner.
@@ -15,21 +17,25 @@ const silentMemory = 2 * time.Minute
 // SilentServers has the addresses of servers that were left because they were silent. They are the last choice for a
 // while: their routes may still hold messages for the old subscriptions, and a client that returns would get those twice.
 // The zero value is empty. A caller that must tell processes apart uses their IDs in place of addresses.
-type SilentServers struct{ leftAt map[string]time.Time }
+type SilentServers struct{ leftAt map[string]silences }
+
+// silences has the times of a series of silences at one server, which are less than silentMemory apart.
+type silences struct{ first, last time.Time }
 
 // Add records that a connection to address was closed because it was stale.
 func (s *SilentServers) Add(address string, now time.Time) {
 	if s.leftAt == nil {
-		s.leftAt = make(map[string]time.Time)
+		s.leftAt = make(map[string]silences)
 	}
-	maps.DeleteFunc(s.leftAt, func(a string, _ time.Time) bool { return !s.Has(a, now) })
-	s.leftAt[address] = now
+	maps.DeleteFunc(s.leftAt, func(a string, _ silences) bool { return !s.Has(a, now) })
+	known := s.leftAt[address]
+	s.leftAt[address] = silences{first: moment.First(known.first, now), last: moment.Max(known.last, now)}
 }
 
 // Has reports whether other servers should be tried before the one at address.
 func (s *SilentServers) Has(address string, now time.Time) bool {
 	at, ok := s.leftAt[address]
-	return ok && now.Sub(at) < silentMemory
+	return ok && now.Sub(at.last) < silentMemory
 }
 
 // Except returns the addresses for which Has is true, sorted, and without the given one. Publishers at those servers may not
@@ -50,8 +56,10 @@ func (s *SilentServers) RoutesBackAt(id string, answeredAt time.Time) time.Time 
 	if id == "" || !s.Has(id, answeredAt) {
 		return time.Time{}
 	}
-	silence := answeredAt.Sub(s.leftAt[id])
-	wait := min(silence, silentMemory-silence)
+	at := s.leftAt[id]
+	longestCut := answeredAt.Sub(at.first) // the routes may not have recovered between the silences
+	untilClosed := silentMemory - answeredAt.Sub(at.last)
+	wait := min(longestCut, untilClosed, silentMemory/2) // a cut and its wait together end within silentMemory
 	return answeredAt.Add(wait + routeRecovery)
 }
 
