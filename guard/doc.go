@@ -70,7 +70,7 @@
 // paused server can read them. The socket keeps one goroutine until the server closes it, for at most 2 minutes.
 //
 // Conn.Close waits at most 5 s for both steps together, and for the second one only on Linux. They then continue in the
-// background. If the process exits before they end, the messages may be lost. After Lost, the event Closed counts them in
+// background. If the process exits before they end, the messages may be lost. The event Closed counts them in
 // Unconfirmed. Only Conn.Flush shows that they have arrived.
 //
 // With TLS or a WebSocket nothing is held, so Conn.Close first waits for a blocked write, as it does without the guard.

@@ -220,7 +220,7 @@ func (g *guard) onClosed(nc *nats.Conn) {
 	}
 	now := time.Now()
 	e := connection.Event{Kind: connection.EventClosed, At: now, Err: endReason(lastError, len(g.ncDrains) > 0, nc.Opts.IgnoreAuthErrorAbort, g.current, g.lastErr, now)}
-	if g.current.State == connection.StateReconnecting { // Close does not wait until a server has them
+	if g.current.State == connection.StateReconnecting || g.conn.closing().IsLate(now) { // Close may not wait until a server has them
 		e.Unconfirmed = outCountLocked(nc).since(*g.confirmed.Load())
 	}
 	g.current.State, g.current.Since = connection.StateClosed, now

@@ -53,11 +53,7 @@ func (g *guard) goUntilClosed(f func(context.Context)) {
 // linger half-closes the socket if the server is late, and may still have published messages to read. It waits for a paused
 // server, because the end of the process would close the socket: see liveness.MaxCloseWait.
 func (c *conn) linger() {
-	state := liveness.Closing{RTT: c.idleRTT(), TCP: liveness.TCPInfo(c.Conn, c.Activity)}
-	_, state.Asked = c.pingState()
-	if s := c.stale.Load(); s != nil {
-		state.Stale = s.loss
-	}
+	state := c.closing()
 	now := time.Now()
 	looksPaused := state.LooksPaused(now)
 	mayBePaused := looksPaused || state.IsLate(now) && !state.TCP.Known
@@ -78,6 +74,15 @@ func (c *conn) linger() {
 	case <-drained:
 	case <-time.After(liveness.MaxCloseWait):
 	}
+}
+
+func (c *conn) closing() liveness.Closing {
+	state := liveness.Closing{RTT: c.idleRTT(), TCP: liveness.TCPInfo(c.Conn, c.Activity)}
+	_, state.Asked = c.pingState()
+	if s := c.stale.Load(); s != nil {
+		state.Stale = s.loss
+	}
+	return state
 }
 
 // hasUnconfirmedMessages is for a connection that is closed for good. nats.go's count does not change any more then.

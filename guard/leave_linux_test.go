@@ -140,6 +140,23 @@ func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 	expectPublished(t, c, published)
 }
 
+// Close comes after a PONG is late, and before the connection is stale.
+func TestCloseCountsMessagesOfALateServer(t *testing.T) {
+	t.Parallel()
+	url, paused := startPausingServer(t, nil)
+	nc, r := connectWith(t, url, guard.Config{Heartbeat: never})
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	testenv.Eventually(t, "a late PONG", func() bool { return guard.Status(nc).PongAge > 1300*time.Millisecond })
+	publish(t, nc, 1, 5)
+	go nc.Close()
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
+		t.Errorf("the event does not count 5 messages: %v", e)
+	}
+	expectPublished(t, c, 5)
+	testenv.MustGet[int](t)(c.Write(bytes.Repeat([]byte("PONG\r\n"), 1<<21))) // a reset would end it
+}
+
 // The server ends its output while a write is blocked. That write has had whole messages accepted.
 func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
 	t.Parallel()

@@ -147,7 +147,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 			c.path.AddPong(p.sent, now)
 			c.answers = append(c.answers, liveness.Answer{Sent: p.sent, At: now})
 			c.pings = c.pings[i+1:]
-		} else {
+		} else if p.end == 0 { // a written PING stays: nats.go's Close ends the wait before linger looks for a late PONG
 			c.pings = append(c.pings[:i], c.pings[i+1:]...)
 		}
 		break
