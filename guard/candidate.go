@@ -8,13 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"vigil/guard/internal/natsprivate"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
 )
 
-// candidate is the server that nats.go must connect to next. Most often a loginSearch has found it, while the
-// connection in use was stale.
+// candidate is the server that nats.go must connect to next. Most often a loginSearch has found it,
+// while the connection in use was stale.
 type candidate struct {
 	search.Target // the address is empty if only the URL is chosen
 
@@ -24,7 +25,7 @@ type candidate struct {
 	conn     net.Conn // nil if it is closed already
 	info     []byte   // what the server has sent on conn
 
-	chosen bool // the guard has made nats.go dial now: see choice.go
+	isChosen bool // the guard has made nats.go dial it now
 }
 
 func (c *candidate) close() {
@@ -33,7 +34,8 @@ func (c *candidate) close() {
 	}
 }
 
-// awaitInfo connects to a server and waits for its INFO, until ctx ends. nats.go can log in on that connection.
+// awaitInfo connects to a server and waits for its INFO, until ctx ends. nats.go can log in on that
+// connection.
 func awaitInfo(ctx context.Context, dial dialFunc, t search.Attempt) (*candidate, error) {
 	nc, err := dial(ctx, "tcp", t.Address)
 	if err != nil {
@@ -42,26 +44,17 @@ func awaitInfo(ctx context.Context, dial dialFunc, t search.Attempt) (*candidate
 	t.Connected()
 	stopClosing := context.AfterFunc(ctx, func() { nc.Close() })
 	data, info, err := search.ReadInfo(nc)
-	if !stopClosing() && err == nil { // ctx has ended, and nc was closed
+	isOpen := stopClosing()
+	if !isOpen && err == nil {
 		err = ctx.Err()
 	}
 	if err != nil {
 		nc.Close()
-		return nil, cmp.Or(ctx.Err(), err) // prefer the error of ctx: if ctx has ended, err only reports the closed connection
+		return nil, cmp.Or(ctx.Err(), err) // after the end of ctx, err only says "closed"
 	}
-	return &candidate{Target: t.Target, id: liveness.ServerID{Address: addressOf(nc), ID: info.ID}, answered: time.Now(), conn: nc, info: data}, nil
+	id := liveness.ServerID{Address: addressOf(nc), ID: info.ID}
+	return &candidate{Target: t.Target, id: id, answered: time.Now(), conn: nc, info: data}, nil
 }
-
-// dialFunc makes the connection for an attempt.
-type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
-
-// dialForSearch is the usual dialFunc. It connects as nats.go would.
-func (g *guard) dialForSearch(ctx context.Context, network, address string) (net.Conn, error) {
-	return g.open(ctx, network, address, searchDialTimeout)
-}
-
-// searchDialTimeout keeps the program's timeout for a TCP connect. In a search, a silent address does not delay the others.
-func searchDialTimeout(_ string, timeout time.Duration) time.Duration { return timeout }
 
 // addressOf returns the address of the server at the other end of nc.
 func addressOf(nc net.Conn) string {
@@ -71,45 +64,50 @@ func addressOf(nc net.Conn) string {
 	return ""
 }
 
-// clientSpeaksFirst reports whether the client must start a TLS or WebSocket handshake before the server sends its
-// INFO. nats.go does this handshake itself. So the guard cannot read the INFO and then pass the connection on.
+// clientSpeaksFirst reports whether the client must start a TLS or WebSocket handshake before the
+// server sends its INFO. nats.go does this handshake itself. So the guard cannot read the INFO and
+// then pass the connection on.
 func (g *guard) clientSpeaksFirst(u *url.URL) bool {
-	o := &g.nc.Opts
+	o := &g.client.Conn().Opts
 	if strings.HasPrefix(u.Scheme, "ws") {
 		return true
 	}
-	return o.Secure && o.TLSHandshakeFirst && !(&dialer{g}).SkipTLSHandshake()
+	return o.Secure && o.TLSHandshakeFirst && !g.hooks.dialerDoesTLS()
 }
 
-// setNextServer makes nats.go dial this server next, without a delay. With nil, nats.go chooses the server. The caller
-// holds mu.
-func (g *guard) setNextServer(next *candidate) {
-	if g.nextServer != nil {
-		// Owned by the guard. Ends with Close, which may block if the program's dialer has made the connection.
-		go g.nextServer.close()
+// setCandidateLocked makes nats.go dial this server next, without a delay. With nil, nats.go
+// chooses the server.
+func (g *guard) setCandidateLocked(next *candidate) {
+	if g.candidate != nil {
+		// Owned by the guard. Ends with Close, which may block if the program's dialer has made the
+		// connection.
+		go g.candidate.close()
 	}
-	g.nextServer = next
+	g.candidate = next
 }
 
-// takeCandidate is called when nats.go dials address. It returns the address to use, which may be another one of the same
-// host name. The result has a connection if the guard has made one that can still be used.
+// takeCandidate is called when nats.go dials address. It returns the address to use, which may be
+// another one of the same host name. The result has a connection if the guard has made one that can
+// still be used.
 func (g *guard) takeCandidate(address string) candidate {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	next := g.nextServer
-	g.nextServer = nil
-	if next != nil {
-		dialsIt := next.chosen
-		if !canChooseServer {
-			dialsIt = address == next.Address
-		}
-		if dialsIt && time.Since(next.answered) < lines.ProbeLife {
-			return *next
-		}
-		next.close()
-		if dialsIt {
-			address = cmp.Or(next.Address, address)
-		}
+	next := g.candidate
+	g.candidate = nil
+	fresh := candidate{Target: search.Target{Address: address}}
+	if next == nil {
+		return fresh
 	}
-	return candidate{Target: search.Target{Address: address}}
+	isDialled := next.isChosen
+	if !natsprivate.CanChooseServer {
+		isDialled = address == next.Address
+	}
+	if isDialled && time.Since(next.answered) < lines.ProbeLife {
+		return *next
+	}
+	next.close()
+	if isDialled && next.Address != "" {
+		fresh.Address = next.Address
+	}
+	return fresh
 }

@@ -1,54 +1,79 @@
-// This file describes how the guard works, for developers of this package. The manual for users is in doc.go.
+// This file describes how the guard works, for its reviewers and developers. The manual for users
+// is in doc.go.
 //
-//	program ─► nats.go ─► TLS, WebSocket ─► the guard's transport ═══ server
-//	             ▲                            │ signs of life   ▲ close
-//	             └───────────── PING ◄─── internal/client/liveness ───────┘
+//	program ─► nats.go ─► TLS, WebSocket ─► transport ═══ server
+//	            ▲   ▲                        │     ▲
+//	            │   └──────── PING ──────────┤     │ End
+//	            │                      stale ▼     │
+//	            └──── the next server ────── guard ┘
 //
-// Package liveness decides whether a connection is stale, for Vigil's clients and for nats.go. The guard gives nats.go
-// a net.Conn of its own, the transport: the type conn. All data passes through the transport, so the guard sees it.
+// The guard is nats.go's dialer, and wraps each socket in a transport. The transport detects that
+// its server is silent: it is stale then. The guard looks for a server that accepts the login, and
+// ends the stale transport. nats.go reconnects as after any error, and the guard's dialer returns a
+// connection to that server.
 //
-// # Signs of life
+// # Packages
 //
-// The guard does not use methods of nats.go to find out whether the server is alive. While a write blocks, nats.go holds
-// a lock that most of its methods and its reader need. So the guard looks at the bytes that the transport receives, and
-// at what the kernel reports about the connection (TCP_INFO).
+// Imports point down this list. A package calls up only through the interface Host that it
+// declares.
 //
-// nats.go itself sends the PINGs, when the guard requests one. This call may have to wait for nats.go's lock, so the
-// guard makes it in a goroutine (pings.go). The timeout for the PONG starts only when the PING is written.
+//	guard                  the API, the hooks in nats.Options, the search for a server, events
+//	internal/twolines      subscriptions at two servers
+//	internal/transport     the net.Conn below nats.go: PINGs, held messages, closing
+//	internal/natsprivate   all uses of nats.go's private state, of reflection and of unsafe
 //
-// # Replacing a stale transport
+// Review natsprivate most closely. Its comment lists each field. It also has the reflection on
+// public options that older releases lack, so that the rule for the other packages has no
+// exception: they import neither reflect nor unsafe.
 //
-// A lines.Machine decides about both connections, and driver.go carries out its actions.
+// The guard makes few decisions itself. It shares these packages in vigil/internal/client with
+// Vigil's own clients:
 //
-// A stale transport stays open while the guard looks for a server that answers (replace.go, search.go). When
-// the guard has connected to one, it closes the old transport. nats.go then dials again, and gets this new connection.
-// The disconnect handler of nats.go gets the cause as the error.
+//	liveness   whether a connection is stale, and what an event may claim
+//	lines      which connections to keep
+//	search     when to try which server, and which servers refuse the login
+//	merge      which messages of two connections are new
+//	takeback   what happens to the data in an old socket
 //
-// # Subscriptions at two servers
+// They call a connection a line. The own line is the program's connection. The spare line is the
+// extra connection of Subscribe, which the manual calls the second line. A probe is a candidate: a
+// server that nats.go could use next.
 //
-//	program's connection ─► input ─┐                 ┌─► queue ─► handler
-//	                               ├─► merge.Set ────┤
-//	extra connection ─────► input ─┘                 └─► the program's channel
+// # A failover, by file
 //
-// A Subscription has one ordinary subscription of nats.go on each connection: an input (subscribe_input.go). Its callback
-// merges the messages under the merger's lock (subscribe_merger.go). A message is in its input before nats.go handles a
-// later PONG, or dials again. So the merger first waits for the inputs, and then draws conclusions from such an event
-// (subscribe_compare.go).
+//	hooks.go, dial.go          nats.go dials through the guard, and gets a transport
+//	follow.go                  nats.go has logged in, so the transport begins to send PINGs
+//	host_transport.go          the transport reports that it is stale
+//	driver.go                  passes that to a lines.Machine, and carries out its actions
+//	search.go, trial.go        log in at other servers, in the order of order.go
+//	recheck.go                 tries the old server once more; then the driver ends the transport
+//	choice.go, candidate.go    make nats.go dial the server that has answered
+//	events.go, outage.go       report the loss, and the deaf window after the next PONG
 //
-// When the program's transport ends, the extra connection becomes the main line, and nats.go's next transport the second
-// one. As soon as they are in step, that transport takes over, and the extra connection is replaced: it has the old login
-// (subscribe_extra.go, subscribe_search.go). The extra connection never reconnects.
+// An extra connection is a nats.Conn with a guard of its own, whose parent is the program's guard
+// (extra.go).
 //
-// # What the guard needs from nats.go
+// # Locks
 //
-// relies_test.go tests everything that the guard needs from nats.go and that is not in its documentation. .ci/long runs
-// the guard's tests with the two newest releases of nats.go.
+// Locks are taken in this order:
 //
-// The guard reads private fields of nats.go by reflection: its write buffer (unflushed.go), its TLS connection
-// (tlsversion.go), and its lists of servers and subscriptions (private.go). If a release renames these fields, tests fail.
+//	nats.go's lock ─► the merger's ─► guard.mu ─► the transport's brief locks
 //
-// Subscribe also writes private fields of nats.Subscription, under that subscription's lock (subscribe_fields.go): the
-// counts of pending and dropped messages, the connection for replies, and the list from which it takes barriers
-// (subscribe_barrier.go). If a release lacks one, Subscribe is nc.Subscribe, and not protected (subscribe_plain.go).
+// A blocked write holds nats.go's lock until its transport ends. So nothing that detects or ends a
+// stale transport may call a method of nats.Conn. The guard keeps copies of what it needs then
+// (servers.go, transport.Client). A function whose name ends with Locked needs guard.mu, unless its
+// receiver has a lock of its own.
+//
+// # Why not another design
+//
+// The guard could end TLS itself, and merge bytes and not messages. That would break
+// Conn.TLSConnectionState, and need a WebSocket of its own. Subscribe could use only public API.
+// The merge would then see a message only when the handler does, so a slow handler would end the
+// protection.
+//
+// # Releases of nats.go
+//
+// relies_test.go tests the public behaviour that the guard needs, and that nats.go does not
+// document. Its TestNATSGoVersions runs the guard's tests with old and new releases.
 
 package guard

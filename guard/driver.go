@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/guard/internal/transport"
+	"vigil/guard/internal/twolines"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
@@ -11,20 +13,21 @@ import (
 	"vigil/internal/wait"
 )
 
-// driver is the guard's driver of a lines.Machine. guard.mu guards it. nats.go's goroutines call it, often with nats.go's
-// lock held, so no action may wait: those that need time go to a goroutine, or to the merger's queue.
+// driver passes events to a lines.Machine, and carries out its actions. guard.mu guards it.
+// nats.go's goroutines call it, often with nats.go's lock held, so no action may wait: those that
+// need time go to a goroutine, or to the merger's queue.
 type driver struct {
 	guard   *guard
 	machine *lines.Machine
 	timer   *time.Timer // for the next Tick
 
-	own           *conn      // from lines.Opened until lines.Ended; else nil
-	spare         *extraConn // nil without one
-	failedAddress string     // of the last line that has failed, as conn.dialledAddress
+	own           *transport.Conn // from lines.Opened until lines.Ended, even if stale; else nil
+	spare         *twolines.Extra // nil without one
+	failedAddress string          // of the last line that has failed
 
 	// At most one of the searches is set, until lines.StopSearch.
 	forProbe *loginSearch
-	forSpare *search.Search[*extraConn]
+	forSpare *search.Search[*twolines.Extra]
 }
 
 func newDriver(g *guard) driver {
@@ -33,12 +36,14 @@ func newDriver(g *guard) driver {
 	return driver{guard: g, machine: lines.New(lines.Config{}), timer: timer}
 }
 
-// tick passes the present facts to the machine.
-func (g *guard) tick() {
+func (g *guard) step(e lines.Event) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.driver.step(lines.Event{})
+	g.driver.stepLocked(e)
 }
+
+// tick passes the present facts to the machine.
+func (g *guard) tick() { g.step(lines.Event{Kind: lines.Tick}) }
 
 // tickForMerger is tick for a change that concerns only a Subscription.
 func (g *guard) tickForMerger() {
@@ -47,137 +52,135 @@ func (g *guard) tickForMerger() {
 	}
 }
 
-func (d *driver) open(c *conn, at time.Time) {
+func (d *driver) openLocked(c *transport.Conn, at time.Time) {
 	d.own = c
-	d.step(lines.Event{Kind: lines.Opened, At: at})
+	d.stepLocked(lines.Event{Kind: lines.Opened, At: at})
 }
 
-func (d *driver) lose(kind lines.EventKind, loss *connection.Loss) {
-	d.step(lines.Event{Kind: kind, Loss: loss, DeafFrom: d.own.deafFrom()})
+func (d *driver) loseLocked(kind lines.EventKind, loss *connection.Loss) {
+	d.stepLocked(lines.Event{Kind: kind, Loss: loss, DeafFrom: d.own.DeafFrom()})
 	if kind == lines.Ended {
-		d.own, d.failedAddress = nil, d.own.dialledAddress()
+		d.failedAddress = d.own.Address()
+		d.own = nil
 	}
 }
 
-func (d *driver) step(e lines.Event) {
+func (d *driver) stepLocked(e lines.Event) {
 	now := time.Now()
-	e.Facts = d.facts(now)
+	if m := d.guard.merger.Load(); m != nil {
+		d.addMergerFactsLocked(&e.Facts, m, now)
+	}
+	if d.own != nil {
+		d.addOwnFactsLocked(&e.Facts, now)
+	}
 	actions, next := d.machine.Step(now, e)
 	wait.SetTimer(d.timer, next)
 	for _, a := range actions {
-		d.do(a)
+		d.doLocked(a)
 	}
 }
 
-func (d *driver) facts(now time.Time) (f lines.Facts) {
-	g, m := d.guard, d.guard.merger.Load()
-	if m != nil {
-		f.HasAlways = m.hasSubs.Load() && g.obstacle() == nil && !g.isClosed()
-		f.HasNews, f.IsFull = m.hasNews.Load(), m.isFull.Load()
-	}
+func (d *driver) addMergerFactsLocked(f *lines.Facts, m *twolines.Merger, now time.Time) {
+	g := d.guard
+	merged := m.Facts()
+	f.HasAlways = merged.HasSubs && g.obstacleLocked() == nil && !g.client.IsClosed()
+	f.HasNews = merged.HasNews
+	f.IsFull = merged.IsFull
 	if x := d.spare; x != nil {
-		f.Lines[merge.Spare] = x.transport.asLine(m.silence[merge.Spare], now)
-		f.Lines[merge.Spare].Server, f.Lines[merge.Spare].HasFailed = x.server, x.hasFailed()
+		line := x.Transport.Line(m.Silence(merge.Spare), now)
+		line.Server = x.Server
+		line.HasFailed = x.HasFailed()
+		f.Lines[merge.Spare] = line
 	}
+	if d.own != nil {
+		f.Lines[merge.Own] = d.own.Line(m.Silence(merge.Own), now)
+	}
+}
+
+func (d *driver) addOwnFactsLocked(f *lines.Facts, now time.Time) {
+	g := d.guard
 	c := d.own
-	if c == nil {
-		return f
+	f.Lines[merge.Own].Server = g.known.server()
+	loss := c.StaleLoss()
+	if loss == nil {
+		return
 	}
-	if m != nil {
-		f.Lines[merge.Own] = c.asLine(m.silence[merge.Own], now)
-	}
-	f.Lines[merge.Own].Server = d.ownServer()
-	if s := c.stale.Load(); s != nil {
-		f.Lines[merge.Own].Server.Address = addressOf(c.Conn)
-		f.TCP, f.PausedWait = liveness.TCPInfo(c.Conn, c.Activity), c.knownPath().PausedWait(g.cfg.PausedWait)
-		f.IsRecovering = liveness.IsRecovering(c.Activity, s.loss, f.TCP, now)
-		f.RecheckWait = g.recheckOfLocked(c).wait
-		f.IsRefused = d.forProbe != nil && d.forProbe.isRefused(now)
-		f.IsEnding = g.isClosed() || len(g.ncDrains) > 0 || g.parent != nil // an extra connection never reconnects
-	}
-	return f
+	f.Lines[merge.Own].Server.Address = addressOf(c)
+	f.TCP = c.TCP()
+	f.PausedWait = c.Path().PausedWait(g.cfg.PausedWait)
+	f.IsRecovering = liveness.IsRecovering(c.Activity, loss, f.TCP, now)
+	f.RecheckWait = g.recheckOfLocked(c).wait
+	f.IsRefused = d.forProbe != nil && d.forProbe.IsRefused(now)
+	f.IsEnding = g.client.IsClosed() || g.client.IsDraining() || g.isExtra()
 }
 
-func (d *driver) ownServer() lines.Server {
-	return lines.Server{ServerID: liveness.ServerID{ID: d.guard.known.id}, Cluster: d.guard.known.cluster}
-}
-
-// asLine returns the facts about the PINGs and the silence of c.
-func (c *conn) asLine(silence *liveness.SilenceTimer, now time.Time) lines.Line {
-	answers, asked := c.pingState()
-	doubt := silence.Doubt(c.Activity.LastHeard(), asked, answers)
-	doubt.Excuse(now, func() bool { return !c.reading.Load() || liveness.TCPInfo(c.Conn, c.Activity).Unread > 0 })
-	return lines.Line{Doubt: doubt, Answered: answers.Sent}
-}
-
-func (d *driver) do(a lines.Action) {
-	switch g, m := d.guard, d.guard.merger.Load(); a.Kind {
+func (d *driver) doLocked(a lines.Action) {
+	g := d.guard
+	m := g.merger.Load() // the machine has no actions for a spare line without it
+	switch a.Kind {
 	case lines.Search:
 		if a.Request.Reason == search.ForAlways {
-			d.searchSpare(a.Request, m)
+			d.searchSpareLocked(a.Request, m)
 		} else {
-			d.searchProbe(a.Request)
+			d.searchProbeLocked(a.Request)
 		}
 	case lines.StopSearch:
-		d.stopSearch()
+		d.stopSearchLocked()
 	case lines.Compare:
-		m.post(func() { m.compare(a.Round) })
+		m.Compare(a.Round)
 	case lines.Ping:
-		if c := d.transport(a.Side); c.watched.Load() { // otherwise watch sends one soon
-			c.sendPing()
+		if a.Side == merge.Spare {
+			d.spare.Transport.SendPing()
+		} else {
+			d.own.SendPing()
 		}
 	case lines.AwaitSilence:
-		m.silence[a.Side].WakeAt(a.At)
+		m.Silence(a.Side).WakeAt(a.At)
 	case lines.Leave:
-		go d.own.leave(a.Loss) // Owned by the connection. Ends when it is closed.
+		go g.leave(d.own, a.Loss) // Owned by the transport. Ends with it.
+	case lines.CloseOwn:
+		go d.own.End(a.Loss) // Owned by the transport. Ends with it.
 	case lines.Recheck:
 		go g.recheckOfLocked(d.own).run(a) // Owned by the driver. Ends at a.At.
-	case lines.CloseOwn:
-		go d.own.closeWith(a.Loss) // the same
 	case lines.CloseSpare:
 		if a.HasFailed {
-			d.failedAddress = d.spare.transport.dialledAddress()
+			d.failedAddress = d.spare.Transport.Address()
 		}
 		d.spare = nil
-		m.post(m.dropExtra)
+		m.DropExtra()
 	case lines.CloseProbe:
-		g.setNextServer(nil)
+		g.setCandidateLocked(nil)
 	case lines.Promote:
-		m.post(m.promoteExtra)
+		m.Promote()
 	case lines.ReportLost:
-		g.reportLost(d.own, a.Loss, a.Outage)
+		g.reportLostLocked(d.own, a.Loss, a.Outage)
 	case lines.ReportResumed:
-		g.reportResumed(d.own, a.Loss, a.Outage)
+		g.reportResumedLocked(d.own, a.Loss, a.Outage)
 	}
 }
 
-func (d *driver) transport(side merge.Side) *conn {
-	if side == merge.Spare {
-		return d.spare.transport
-	}
-	return d.own
-}
-
-// leave makes nats.go connect to another server, because that of c does not get the messages.
-func (c *conn) leave(loss *connection.Loss) {
-	if g := c.guard; g.willReconnect() && g.isInUse(c) {
+// leave makes nats.go connect to another server, because the server of c does not get the messages.
+func (g *guard) leave(c *transport.Conn, loss *connection.Loss) {
+	if g.client.WillReconnect() && g.isInUse(c) {
 		g.preferOtherServer()
-		c.closeWith(loss)
+		c.End(loss)
 	}
 }
 
-func (d *driver) searchProbe(r search.Request) {
+func (d *driver) searchProbeLocked(r search.Request) {
+	g := d.guard
 	if d.forProbe == nil {
-		d.forProbe = newLoginSearch(r, d.own)
+		d.forProbe = newLoginSearch(g, r, d.own)
 	}
-	g, s := d.guard, d.forProbe
-	// Owned by the driver. Ends with its attempts, after a result or stopSearch.
+	s := d.forProbe
+	// Owned by the driver. Ends with its attempts, after a result or lines.StopSearch.
 	go s.Run(func(next *candidate) {
 		g.mu.Lock()
 		isWanted := d.forProbe == s
 		if isWanted {
-			g.setNextServer(next)
-			d.step(lines.Event{Kind: lines.Found, At: next.answered, Server: lines.Server{ServerID: next.id}})
+			g.setCandidateLocked(next)
+			server := lines.Server{ServerID: next.id}
+			d.stepLocked(lines.Event{Kind: lines.Found, At: next.answered, Server: server})
 		}
 		g.mu.Unlock()
 		if !isWanted {
@@ -186,39 +189,42 @@ func (d *driver) searchProbe(r search.Request) {
 	})
 }
 
-func (d *driver) searchSpare(r search.Request, m *merger) {
+func (d *driver) searchSpareLocked(r search.Request, m *twolines.Merger) {
+	g := d.guard
 	if d.forSpare == nil {
-		d.forSpare = extraSearch{own: d.own, server: d.ownServer(), failedAddress: d.failedAddress}.prepare(r)
+		s := extraSearch{guard: g, own: d.own, server: g.known.server(), failed: d.failedAddress}
+		d.forSpare = s.prepare(r)
 	}
-	g, s := d.guard, d.forSpare
-	// Owned by the driver. Ends with its attempts, after a result or stopSearch.
-	go s.Run(func(x *extraConn) {
+	s := d.forSpare
+	// Owned by the driver. Ends with its attempts, after a result or lines.StopSearch.
+	go s.Run(func(x *twolines.Extra) {
 		g.mu.Lock()
 		isWanted := d.forSpare == s
 		if isWanted {
 			d.spare = x
-			m.post(func() { m.adoptExtra(x) })
-			d.step(lines.Event{Kind: lines.Found, At: time.Now()})
+			m.Adopt(x)
+			d.stepLocked(lines.Event{Kind: lines.Found, At: time.Now()})
 		}
 		g.mu.Unlock()
 		if !isWanted {
-			x.close()
+			x.Close()
 		}
 	})
 }
 
-func (d *driver) stopSearch() {
+func (d *driver) stopSearchLocked() {
 	if d.forProbe != nil {
 		d.forProbe.Stop()
+		d.forProbe = nil
 	}
 	if d.forSpare != nil {
 		d.forSpare.Stop()
+		d.forSpare = nil
 	}
-	d.forProbe, d.forSpare = nil, nil
 }
 
-// searchErr returns the error of a second server that refuses the login, or nil.
-func (d *driver) searchErr() (err error) {
+// spareRefusalLocked returns the error of a second server that refuses the login, or nil.
+func (d *driver) spareRefusalLocked() (err error) {
 	if d.forSpare != nil && d.spare == nil {
 		_, err = d.forSpare.Refusal()
 	}

@@ -1,12 +1,18 @@
 package guard
 
-import "testing"
+import (
+	"errors"
+	"testing"
 
-// SimulateUnknownRelease hides the private fields of nats.Subscription during a test, which must not be parallel.
+	"vigil/guard/internal/natsprivate"
+)
+
+// SimulateUnknownRelease makes the check of nats.go fail during a test, which must not be parallel.
 func SimulateUnknownRelease(t *testing.T) {
-	if !hasSubFields {
-		t.Fatal("this release of nats.go lacks a private field that Subscribe needs")
+	if err := checkRelease(); err != nil {
+		t.Fatal(err)
 	}
-	hasSubFields = false
-	t.Cleanup(func() { hasSubFields = true })
+	cause := errors.New("the test has changed it")
+	checkRelease = func() error { return cause }
+	t.Cleanup(func() { checkRelease = natsprivate.CheckWrites })
 }

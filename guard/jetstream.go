@@ -9,53 +9,66 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/connection"
+	"vigil/guard/internal/natsprivate"
+	"vigil/guard/internal/transport"
 )
 
-// ConsumeErrHandler returns an option for Consume, like jetstream.ConsumeErrHandler. It also repairs a consumer that
-// receives nothing although its connection is healthy:
+// ConsumeErrHandler returns an option for Consume, like jetstream.ConsumeErrHandler. It also
+// repairs a consumer that receives nothing although its connection is healthy:
 //
 //	consumer.Consume(handle, guard.ConsumeErrHandler(nc, func(_ jetstream.ConsumeContext, err error) {
 //		log.Print(err)
 //	}))
 //
-// nats.go detects such a consumer by its missing heartbeats. It then repeats its request on the same connection,
-// without limit. That does not help if the server is cut off from its cluster, or has lost the subscription. So the guard
-// closes the connection, with connection.CauseNotDelivering, if the consumer has got nothing for 18 s after a miss, and
-// misses another heartbeat. With nats.go's default heartbeat, that is a silence of a minute. The connection stays if:
+// nats.go detects such a consumer by its missing heartbeats. It then repeats its request on the
+// same connection, without limit. That does not help if the server is cut off from its cluster, or
+// has lost the subscription. So the guard closes the connection, with
+// connection.CauseNotDelivering, if the consumer has got nothing for 18 s after a miss, and misses
+// another heartbeat. With nats.go's default heartbeat, that is a silence of a minute. The
+// connection stays if:
 //
 //   - messages or heartbeats wait for the consumer's handler.
-//   - other data delays them, for example a large message on a slow link. The guard checks that with a PING.
-//   - the consumer was deleted, has its maximum of waiting requests, or has no leader while JetStream as a whole works.
-//     The guard requests the consumer's info, and perhaps the account's. It needs the permission for both.
-//   - any consumer has closed this connection within the last minute. That pause doubles each time, up to an hour.
+//   - other data delays them, for example a large message on a slow link. The guard checks that
+//     with a PING.
+//   - the consumer was deleted, has its maximum of waiting requests, or has no leader while
+//     JetStream as a whole works. The guard requests the consumer's info, and perhaps the
+//     account's. It needs the permission for both.
+//   - any consumer has closed this connection within the last minute. That pause doubles each time,
+//     up to an hour.
 //   - nats.go drains, or has nats.NoReconnect.
 //
-// These checks delay handler by up to a round trip plus 250 ms, and by up to 4 s more for the requests. handler gets all
-// errors. It may be nil.
+// These checks delay handler by up to a round trip plus 250 ms, and by up to 4 s more for the
+// requests. handler gets all errors. It may be nil.
 //
-// The price: a cluster that has lost most of its servers looks like a server that is cut off. The guard then closes a
-// working connection, and its other subscriptions miss messages during the reconnect.
+// The price: a cluster that has lost most of its servers looks like a server that is cut off. The
+// guard then closes a working connection, and its other subscriptions miss messages during the
+// reconnect.
 //
-// To Consume an ordered consumer in a cluster, also set jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it,
-// the consumer may stay silent after its server has died, and nats.go reports no error.
-func ConsumeErrHandler(nc *nats.Conn, handler func(jetstream.ConsumeContext, error)) jetstream.ConsumeErrHandler {
+// To Consume an ordered consumer in a cluster, also set
+// jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it, the consumer may stay silent
+// after its server has died, and nats.go reports no error.
+func ConsumeErrHandler(
+	nc *nats.Conn, handler func(jetstream.ConsumeContext, error),
+) jetstream.ConsumeErrHandler {
 	w := &consumerWatch{nc: nc, now: time.Now}
 	return func(c jetstream.ConsumeContext, err error) {
-		w.report(err, viewOf(c))
+		w.report(err, consumerView(natsprivate.ConsumerOf(c)))
 		if handler != nil {
 			handler(c, err)
 		}
 	}
 }
 
-// ConsumerErrors is like [ConsumeErrHandler], for a consumer that you do not read with Consume. Call it once
-// for each consumer, and pass all errors of that consumer to the returned function: the errors of Next and Fetch, or
-// those that nats.ErrorHandler gets for a push consumer of the older API. The function returns true if it has closed
-// the connection. It may be called concurrently.
+// ConsumerErrors is like [ConsumeErrHandler], for a consumer that you do not read with Consume.
+// Call it once for each consumer, and pass all errors of that consumer to the returned function:
+// the errors of Next and Fetch, or those that nats.ErrorHandler gets for a push consumer of the
+// older API. The function returns true if it has closed the connection. It may be called
+// concurrently.
 //
-// An error does not identify its consumer. So the connection stays while any subscription receives messages or has a busy
-// handler. The guard cannot request the consumer's info either: a consumer without a leader, or with its maximum of waiting
-// requests, can close a connection that receives nothing else.
+// An error does not identify its consumer. So the connection stays while any subscription receives
+// messages or has a busy handler. The guard cannot request the consumer's info either: a consumer
+// without a leader, or with its maximum of waiting requests, can close a connection that receives
+// nothing else.
 func ConsumerErrors(nc *nats.Conn) func(err error) (renewed bool) {
 	w := &consumerWatch{nc: nc, now: time.Now}
 	return func(err error) bool { return w.report(err, consumerView{}) }
@@ -71,23 +84,28 @@ type consumerWatch struct {
 
 	// Guarded by mu.
 	run          missRun
-	conn         *conn              // of run
+	conn         *transport.Conn    // of run
 	sub          *nats.Subscription // an ordered consumer replaces it after each miss
-	noResponders uint64             // such answers to sub. They show that the consumer was not reached
+	noResponders uint64             // such answers to sub; they are not from the consumer
 }
 
 // report returns true if it has closed the connection.
 func (w *consumerWatch) report(err error, view consumerView) bool {
-	if errors.Is(err, nats.ErrNoResponders) && view.sub != nil {
-		w.addNoResponders(view.sub)
+	if errors.Is(err, nats.ErrNoResponders) && view.Sub != nil {
+		w.addNoResponders(view.Sub)
 	}
 	g := guardOf(w.nc)
-	if !isMissedHeartbeat(err) || g == nil || !g.willReconnect() {
+	if !isMissedHeartbeat(err) || g == nil || !g.client.WillReconnect() {
 		return false
 	}
-	// Without a connection, every consumer misses heartbeats. The connection may become stale during isCongested.
-	c := g.connInUse()
-	if c == nil || c.isCongested() || !g.isInUse(c) {
+	// Without a connection, every consumer misses heartbeats.
+	c := g.transportInUse()
+	if c == nil {
+		w.endRun()
+		return false
+	}
+	isCongested := c.IsCongested()
+	if isCongested || !g.isInUse(c) { // it may have become stale meanwhile
 		w.endRun()
 		return false
 	}
@@ -100,23 +118,25 @@ func (w *consumerWatch) report(err error, view consumerView) bool {
 		return false
 	}
 	isSilent = w.addMiss(c, view) // the requests have taken time
-	if !isSilent || !g.isInUse(c) || !g.willReconnect() {
+	if !isSilent || !g.isInUse(c) || !g.client.WillReconnect() {
 		return false
 	}
 	isFirst := g.consumerPause.begin(w.now())
 	if isFirst {
 		g.preferOtherServer()
-		c.closeWith(&connection.Loss{Cause: connection.CauseNotDelivering, Err: errDeafConsumer})
+		c.End(&connection.Loss{Cause: connection.CauseNotDelivering, Err: errDeafConsumer})
 	}
 	return isFirst
 }
 
 func isMissedHeartbeat(err error) bool {
-	return errors.Is(err, jetstream.ErrNoHeartbeat) || errors.Is(err, nats.ErrNoHeartbeat) || errors.Is(err, nats.ErrConsumerNotActive)
+	return errors.Is(err, jetstream.ErrNoHeartbeat) ||
+		errors.Is(err, nats.ErrNoHeartbeat) ||
+		errors.Is(err, nats.ErrConsumerNotActive)
 }
 
 // addMiss reports whether the consumer has got nothing on c for long enough.
-func (w *consumerWatch) addMiss(c *conn, view consumerView) bool {
+func (w *consumerWatch) addMiss(c *transport.Conn, view consumerView) bool {
 	arrived, isBusy := view.arrivals(w.nc)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -127,24 +147,24 @@ func (w *consumerWatch) addMiss(c *conn, view consumerView) bool {
 	if isBusy {
 		return false
 	}
-	if view.sub == w.sub {
+	if view.Sub == w.sub {
 		arrived -= w.noResponders
 	} else if arrived > 0 { // equal counts of two subscriptions are different messages
 		w.run = missRun{}
 	}
-	w.follow(view.sub)
+	w.followLocked(view.Sub)
 	return w.run.add(w.now(), arrived)
 }
 
 func (w *consumerWatch) addNoResponders(sub *nats.Subscription) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.follow(sub)
+	w.followLocked(sub)
 	w.noResponders++
 }
 
-// follow changes to the consumer's present subscription. The caller must hold mu.
-func (w *consumerWatch) follow(sub *nats.Subscription) {
+// followLocked changes to the consumer's present subscription.
+func (w *consumerWatch) followLocked(sub *nats.Subscription) {
 	if sub != w.sub {
 		w.sub = sub
 		w.noResponders = 0
@@ -155,13 +175,6 @@ func (w *consumerWatch) endRun() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.run = missRun{}
-}
-
-// connInUse returns the connection in use, or nil if it is stale or lost.
-func (g *guard) connInUse() *conn {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.inUse
 }
 
 // errDeafConsumer is the error of a loss that ConsumerErrors has caused. errors.Is treats it as

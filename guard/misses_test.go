@@ -67,6 +67,6 @@ func SpacedConsumerErrors(nc *nats.Conn, sub *nats.Subscription) func(error) boo
 	w := &consumerWatch{nc: nc, now: func() time.Time { return now }}
 	return func(err error) bool {
 		now = now.Add(20 * time.Second)
-		return w.report(err, consumerView{sub: sub})
+		return w.report(err, consumerView{Sub: sub})
 	}
 }

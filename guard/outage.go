@@ -1,66 +1,102 @@
 package guard
 
 import (
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
 	"vigil/connection"
+	"vigil/guard/internal/natsprivate"
+	"vigil/guard/internal/transport"
 	"vigil/internal/client/liveness"
 )
 
-// serverIdentity has the server_id and the cluster from a server's INFO. id is empty while they are not known.
-type serverIdentity struct {
-	id, cluster string
-	inLameDuck  bool
-}
-
-// mayHavePeers reports whether the server may be in a cluster. A leaf node sends its own name as that of the cluster.
-func (s serverIdentity) mayHavePeers() bool { return s.id == "" || s.cluster != "" }
-
-func (c *conn) identify(id, cluster string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.identity.id, c.identity.cluster = id, cluster
-}
-
-func (c *conn) knownIdentity() serverIdentity {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.identity
-}
-
-// outage collects the facts for an EventResumed, from the loss of the connection in use.
+// outage collects the facts for an EventResumed, from the loss of the transport in use.
 type outage struct {
 	liveness.Outage
-	server      serverIdentity // of the lost connection
-	address     string         // its conn.address
-	unconfirmed connection.Tally
+
+	// These describe the lost transport.
+	server    transport.Server
+	address   string
+	idleRTT   time.Duration
+	canResend bool
+
+	unconfirmed connection.Tally // as the transports count them
 	takenBack   connection.Tally
 	takeBackErr error
-	// all has the messages that nats.go has accepted since the last PONG, until it knew of the loss. They are unconfirmed,
-	// unless the guard could see them and send them again.
-	all       connection.Tally
-	canResend bool
+	// sinceLastPong has all messages that nats.go has accepted from the last PONG until it knew of
+	// the loss. It replaces unconfirmed if the transports cannot send messages again.
+	sinceLastPong connection.Tally
 }
 
-// recount updates the unconfirmed messages of c, which is the lost connection or a later attempt.
-func (o *outage) recount(c *conn) {
-	now, before := c.published.recount()
+func beginOutage(lost *transport.Conn, facts liveness.Outage) outage {
+	o := outage{
+		Outage:    facts,
+		server:    lost.Server(),
+		address:   lost.Address(),
+		idleRTT:   lost.IdleRTT(),
+		canResend: lost.CanResend(),
+	}
+	o.RoutesLagSince = lost.Activity.RoutesLagSince()
+	if lost.IsPlain() {
+		o.unconfirmed, _ = lost.Recount()
+	} else {
+		o.unconfirmed = lost.Unconfirmed()
+	}
+	return o
+}
+
+// recount updates the unconfirmed messages of c, which is the lost transport or a later attempt.
+func (o *outage) recount(c *transport.Conn) {
+	if !c.IsPlain() {
+		o.unconfirmed.Bytes = max(o.unconfirmed.Bytes, c.Unconfirmed().Bytes)
+		return
+	}
+	now, before := c.Recount()
 	o.unconfirmed = o.unconfirmed.Plus(now).Minus(before)
-	if !c.plain.Load() {
-		o.unconfirmed.Bytes = max(o.unconfirmed.Bytes, c.unconfirmedBytes().Bytes)
+}
+
+// addEnding is called when the stale transport c ends. Its writes that were not held are
+// unconfirmed, too.
+func (o *outage) addEnding(c *transport.Conn, e transport.Ending) {
+	o.recount(c)
+	o.takenBack = e.TakenBack
+	o.takeBackErr = e.TakeBackErr
+}
+
+// addFailedAttempt is called when c ends before its first PONG. It may have sent the messages of
+// the lost transport.
+func (o *outage) addFailedAttempt(c *transport.Conn) {
+	if c.Unconfirmed().Messages > 0 {
+		o.recount(c)
+		o.takenBack = connection.Tally{} // they came first, and are unconfirmed now
 	}
 }
 
-// describe sets the deaf window and the risks of e. c is the connection in use now.
-func (o outage) describe(e *connection.Event, c *conn) {
-	server := c.knownIdentity()
-	o.To, o.IsSameAddress = e.At, c.address == o.address
-	o.HasPeers = o.server.mayHavePeers() || server.mayHavePeers()
-	o.HasMoved = !o.IsRevived && (server.id == "" || server.id != o.server.id)
+// addSubscriptions records the kinds of the program's subscriptions.
+func (o *outage) addSubscriptions(kinds subscriptionKinds) {
+	o.HasSubs = o.HasSubs || kinds.hasSubs
+	o.InGroups = o.InGroups || kinds.inGroups
+}
+
+// describe sets the deaf window and the risks of e. c is the transport in use now.
+func (o outage) describe(e *connection.Event, c *transport.Conn) {
+	server := c.Server()
+	isSameProcess := server.ID != "" && server.ID == o.server.ID
+	o.To = e.At
+	o.IsSameAddress = c.Address() == o.address
+	o.HasPeers = o.server.MayHavePeers() || server.MayHavePeers()
+	o.HasMoved = !o.IsRevived && !isSameProcess
 	switch {
-	case o.IsRevived:
-	case o.canResend && c.plain.Load():
-		e.Unconfirmed, e.TakenBack = o.unconfirmed, o.takenBack
-	case o.all.Messages > 0:
-		e.Unconfirmed = connection.Tally{Messages: o.all.Messages, Bytes: max(o.all.Bytes, o.unconfirmed.Bytes)}
+	case o.IsRevived: // the socket still has all messages
+	case o.canResend && c.IsPlain():
+		e.Unconfirmed = o.unconfirmed
+		e.TakenBack = o.takenBack
+	case o.sinceLastPong.Messages > 0:
+		e.Unconfirmed.Messages = o.sinceLastPong.Messages
+		// nats.go counts only payloads, and a transport does not see nats.go's buffer.
+		e.Unconfirmed.Bytes = max(o.sinceLastPong.Bytes, o.unconfirmed.Bytes)
 	}
 	if e.Unconfirmed.Messages > 0 {
 		e.TakeBackErr = o.takeBackErr
@@ -68,32 +104,14 @@ func (o outage) describe(e *connection.Event, c *conn) {
 	o.Describe(e)
 }
 
-// addSubscriptionsToOutage records the kinds of subscriptions that the program has now. The caller must not hold mu:
-// nats.go calls handlers of the program while it holds the lock of its subscriptions.
-func (g *guard) addSubscriptionsToOutage() {
-	hasSubs, inGroups := subscriptionKinds(g.nc)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.outage.HasSubs = g.outage.HasSubs || hasSubs
-	g.outage.InGroups = g.outage.InGroups || inGroups
-}
+type subscriptionKinds struct{ hasSubs, inGroups bool }
 
-// addStaleWritesToOutage is called when the stale connection c is closed. Writes that were not held are unconfirmed, too.
-func (g *guard) addStaleWritesToOutage(c *conn, takenBack connection.Tally, takeBackErr error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.outage.recount(c)
-	g.outage.takenBack = takenBack
-	g.outage.takeBackErr = takeBackErr
-}
-
-// addLastWritesToOutage is called when nats.go closes c. Unless that is for good, nats.go holds its lock, and puts all later
-// messages into its reconnect buffer.
-func (g *guard) addLastWritesToOutage(c *conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if c.loginTried.Load() && c == g.conn && g.nc != nil && !g.isClosed() {
-		g.outage.recount(c) // a write may have been in progress at the loss
-		g.outage.all = outCountLocked(g.nc).since(*g.confirmed.Load())
+// subscriptionKindsOf assumes all kinds if it cannot read the subscriptions.
+func subscriptionKindsOf(nc *nats.Conn) subscriptionKinds {
+	subs, ok := natsprivate.Subscriptions(nc, natsprivate.Wait)
+	if !ok {
+		return subscriptionKinds{hasSubs: true, inGroups: true}
 	}
+	inGroup := func(sub *nats.Subscription) bool { return sub.Queue != "" }
+	return subscriptionKinds{hasSubs: len(subs) > 0, inGroups: slices.ContainsFunc(subs, inGroup)}
 }

@@ -6,11 +6,13 @@ import (
 	"net/url"
 	"time"
 
+	"vigil/guard/internal/transport"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/search"
 )
 
-// recheck is an attempt to reach the server of a stale transport once more, before the guard leaves it.
+// recheck is an attempt to reach the server of a stale transport once more, before the guard leaves
+// it.
 type recheck struct {
 	guard      *guard
 	target     search.Target
@@ -20,9 +22,9 @@ type recheck struct {
 }
 
 // recheckOfLocked returns the recheck for c, whose server nats.go has used last.
-func (g *guard) recheckOfLocked(c *conn) recheck {
+func (g *guard) recheckOfLocked(c *transport.Conn) recheck {
 	u, err := url.Parse(g.known.inUse)
-	if err != nil || c.address == inProcess {
+	if err != nil || c.Address() == inProcess {
 		return recheck{}
 	}
 	r := recheck{
@@ -37,7 +39,7 @@ func (g *guard) recheckOfLocked(c *conn) recheck {
 	if r.dial == nil {
 		return recheck{}
 	}
-	rtt := c.idleRTT()
+	rtt := c.IdleRTT()
 	if r.needsLogin {
 		rtt *= 2 // a login has twice the round trips of an INFO
 	}
@@ -45,11 +47,12 @@ func (g *guard) recheckOfLocked(c *conn) recheck {
 	return r
 }
 
-// dialBeside returns a dialFunc for the peer of old, which the program's own dialer has made. That dialer cannot be used:
-// its call cannot be cancelled, and nats.go's next dial would have to wait for it.
+// dialBeside returns a dialFunc for the peer of old, which the program's own dialer has made. That
+// dialer cannot be used: its call cannot be cancelled, and nats.go's next dial would have to wait
+// for it.
 //
-// The result is nil if old is no TCP connection. It is also nil for a login if the dialer has wrapped the socket, because
-// the wrapper may encrypt it.
+// The result is nil if old is no TCP connection. It is also nil for a login if the dialer has
+// wrapped the socket, because the wrapper may encrypt it.
 func dialBeside(old net.Conn, needsLogin bool) dialFunc {
 	local, isTCP := old.LocalAddr().(*net.TCPAddr)
 	_, isBare := old.(*net.TCPConn)
@@ -59,7 +62,8 @@ func dialBeside(old net.Conn, needsLogin bool) dialFunc {
 	if needsLogin && !isBare {
 		return nil
 	}
-	// If the address belongs to a network within the program, the kernel refuses it, and no packet leaves.
+	// If the address belongs to a network within the program, the kernel refuses it, and no packet
+	// leaves.
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: local.IP, Zone: local.Zone}}
 	return d.DialContext
 }
@@ -73,10 +77,8 @@ func (r recheck) run(a lines.Action) {
 		return
 	}
 	again.close()
-	g := r.guard
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.driver.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: lines.Server{ServerID: again.id}})
+	server := lines.Server{ServerID: again.id}
+	r.guard.step(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: server})
 }
 
 func (r recheck) connect(ctx context.Context) (*candidate, error) {

@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -91,11 +88,11 @@ func TestReliesOnNATSGo(t *testing.T) {
 		nats.CustomReconnectDelay(func(n int) time.Duration { delays <- n; return 0 }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { told <- err }))
 	if err != nil {
-		t.Fatalf("nats.go %s: a UserJWT hook that returns nothing is no longer as none: look at checkLogin in hooks.go: %v", nats.Version, err)
+		t.Fatalf("nats.go %s: a UserJWT hook that returns nothing is no longer as none: look at hookLogin in hooks.go: %v", nats.Version, err)
 	}
 	defer nc.Close()
 	if n := w.logins.Load(); n != 1 {
-		t.Errorf("nats.go %s: the deadline was lifted %d times when it had logged in once: look at SetDeadline in conn.go", nats.Version, n)
+		t.Errorf("nats.go %s: the deadline was lifted %d times when it had logged in once: look at SetDeadline in transport/login.go", nats.Version, n)
 	}
 	connected := nc.StatusChanged(nats.CONNECTED)
 
@@ -107,30 +104,21 @@ func TestReliesOnNATSGo(t *testing.T) {
 		t.Fatal(err)
 	}
 	if question.pings.Load() != before+1 {
-		t.Errorf("nats.go %s: FlushWithContext asks its context for Done before the PING is written: look at question in conn.go", nats.Version)
+		t.Errorf("nats.go %s: FlushWithContext asks its context for Done before the PING is written: look at pingContext in transport/ping.go", nats.Version)
 	}
 
 	cause := errors.New("the guard's cause")
 	w.fails.Store(&cause)
 	w.last.Load().Close()
-	await := func(what string, ok func() bool) {
-		t.Helper()
-		for over := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-			if time.Now().After(over) {
-				t.Fatalf("nats.go %s: %s", nats.Version, what)
-			}
-		}
-	}
-	await("closing the socket below it does not make it reconnect at once, nor tell CONNECTED: look at delay in hooks.go and follow in guard.go",
-		func() bool { return len(connected) > 0 })
+	testenv.Await(t, "CONNECTED after a closed socket (look at hookDelay in choice.go, and follow.go)", connected)
 	if n := <-delays; n != 1 {
-		t.Errorf("nats.go %s: the first delay behind a loss is number %d, want 1: look at delay in hooks.go", nats.Version, n)
+		t.Errorf("nats.go %s: the first delay behind a loss is number %d, want 1: look at hookDelay in choice.go", nats.Version, n)
 	}
 	if err := <-told; !errors.Is(err, cause) {
-		t.Errorf("nats.go %s: DisconnectErrHandler gets %v, not what the transport said: look at lost in conn.go", nats.Version, err)
+		t.Errorf("nats.go %s: DisconnectErrHandler gets %v, not what the transport said: look at endOnError in transport/end.go", nats.Version, err)
 	}
 	if n := logins.Load(); n != 2 {
-		t.Errorf("nats.go %s: UserJWT was called %d times for 2 logins: look at checkLogin in hooks.go", nats.Version, n)
+		t.Errorf("nats.go %s: UserJWT was called %d times for 2 logins: look at hookLogin in hooks.go", nats.Version, n)
 	}
 	if nc.Opts.CustomDialer != w {
 		t.Errorf("nats.go %s: Conn.Opts no longer has the dialer: look at guardOf in guard.go", nats.Version)
@@ -141,14 +129,7 @@ func TestReliesOnNATSGo(t *testing.T) {
 // the two newest. The test gets them from the module proxy.
 func TestNATSGoVersions(t *testing.T) {
 	testenv.NeedLong(t)
-	const module = "github.com/nats-io/nats.go"
-	goes := func(args ...string) (string, error) {
-		cmd := exec.CommandContext(t.Context(), "go", args...)
-		cmd.Dir, cmd.Env = "..", append(os.Environ(), testenv.Env+"=")
-		out, err := cmd.CombinedOutput()
-		return string(out), err
-	}
-	out, err := goes("list", "-m", "-versions", module)
+	out, err := runGo(t, "list", "-m", "-versions", natsModule)
 	if err != nil {
 		t.Skipf("UNSUPPORTED: no list of nats.go's releases: %s", out)
 	}
@@ -161,21 +142,8 @@ func TestNATSGoVersions(t *testing.T) {
 			if version == "v"+nats.Version {
 				t.Skip("SKIP: all other tests run with this one")
 			}
-			mod := filepath.Join(t.TempDir(), "go.mod")
-			for _, name := range []string{"go.mod", "go.sum"} {
-				text, err := os.ReadFile(filepath.Join("..", name))
-				if err == nil {
-					err = os.WriteFile(filepath.Join(filepath.Dir(mod), name), text, 0o600)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			// nats-server may require a newer release. A replacement is used anyway.
-			if out, err := goes("mod", "edit", "-replace="+module+"="+module+"@"+version, mod); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-			out, err := goes("test", "-count=1", "-mod=mod", "-modfile="+mod, "-skip=^TestNATSGoVersions$", "./guard")
+			mod := replaceNATS(t, natsModule+"@"+version)
+			out, err := runGo(t, "test", "-count=1", "-mod=mod", "-modfile="+mod, "-skip=^TestNATSGoVersions$", "./guard/...", "./integration/twoservers")
 			if err != nil {
 				t.Errorf("with nats.go %s: %v:\n%s", version, err, out)
 			}

@@ -19,17 +19,3 @@ func TestCompleteURL(t *testing.T) {
 		}
 	}
 }
-
-// The guard copies nats.go's list of servers at the two PONGs after other data, and at every fourth one.
-func TestMayHaveNewServers(t *testing.T) {
-	c := newConn(&guard{}, endless{}, "nats://127.0.0.1:4222")
-	for i, step := range []struct {
-		received int64
-		want     bool
-	}{{300, true}, {6, true}, {6, false}, {maxPingSize, true}, {maxPingSize, false}, {200, true}, {6, true}, {6, true}, {6, false}} {
-		c.Activity.Received.Add(step.received)
-		if got := c.mayHaveNewServers(); got != step.want {
-			t.Errorf("PONG %d: %v", i, got)
-		}
-	}
-}

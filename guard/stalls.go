@@ -6,16 +6,18 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/guard/internal/natsprivate"
 	"vigil/internal/client/stall"
 )
 
-// stallFinder finds handlers that hang. Channels and synchronous subscriptions do not count: messages may stay in them
-// without harm, for example between two calls of Fetch.
+// stallFinder finds handlers that hang. Channels and synchronous subscriptions do not count:
+// messages may stay in them without harm, for example between two calls of Fetch.
 type stallFinder struct {
 	tracker stall.Tracker[*nats.Subscription]
 
 	mu sync.Mutex
-	// handled has the counters for the handlers of Subscribe. nats.go sees only the callback that queues their messages.
+	// handled has the counters for the handlers of Subscribe. nats.go sees only the callback that
+	// queues their messages.
 	handled map[*nats.Subscription]func() int64 // guarded by mu
 }
 
@@ -37,14 +39,13 @@ func (f *stallFinder) remove(sub *nats.Subscription) {
 
 // since returns the time for connection.Report.HangsSince.
 func (f *stallFinder) since(nc *nats.Conn, now time.Time) time.Time {
-	subs, ok := subscriptionsOf(nc, false)
+	subs, ok := natsprivate.Subscriptions(nc, natsprivate.NoWait)
 	if !ok {
 		return time.Time{}
 	}
 	return f.tracker.Since(now, func(yield func(*nats.Subscription, int64) bool) {
 		for _, sub := range subs {
-			pending, _, _ := sub.Pending() // includes the handler's present message
-			if pending > 0 && sub.Type() == nats.AsyncSubscription && !yield(sub, f.taken(sub)) {
+			if hasBusyHandler(sub) && !yield(sub, f.taken(sub)) {
 				return
 			}
 		}

@@ -10,12 +10,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/guard/internal/transport"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
 )
 
-// maxTrialClose, plus a round trip, limits the wait until a server has closed the connection of a trial login.
+// maxTrialClose, plus a round trip, limits the wait until a server has closed the connection of a
+// trial login.
 const maxTrialClose = 250 * time.Millisecond
 
 // trialLogin finds out whether nats.go could log in at a server.
@@ -30,8 +32,8 @@ type trialLogin struct {
 	hasAnswer, isServerFull atomic.Bool
 }
 
-// run logs in and closes the connection. It waits until the server has closed it, too, because the connection counts for
-// max_connections until then.
+// run logs in and closes the connection. It waits until the server has closed it, too, because the
+// connection counts for max_connections until then.
 func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
 	socket, err := l.dial(ctx, "tcp", l.target.Address)
 	if err != nil {
@@ -42,7 +44,8 @@ func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
 	defer context.AfterFunc(ctx, func() { socket.Close() })()
 	c := &trialConn{Conn: socket, login: l}
 	o := l.guard.reconnectOptions(l.target.Target)
-	o.CustomDialer, o.Timeout = c, lines.MaxSearch
+	o.CustomDialer = c
+	o.Timeout = lines.MaxSearch
 	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // the default prints
 	nc, err := o.Connect()
 	if err != nil {
@@ -71,7 +74,7 @@ type trialConn struct {
 func (c *trialConn) Dial(_, _ string) (net.Conn, error) { return c, nil }
 
 // SkipTLSHandshake returns the result of the program's own dialer.
-func (c *trialConn) SkipTLSHandshake() bool { return (&dialer{c.login.guard}).SkipTLSHandshake() }
+func (c *trialConn) SkipTLSHandshake() bool { return c.login.guard.hooks.dialerDoesTLS() }
 
 // Read records whether the server answers.
 func (c *trialConn) Read(b []byte) (int, error) {
@@ -80,7 +83,7 @@ func (c *trialConn) Read(b []byte) (int, error) {
 		c.login.hasAnswer.Store(true)
 		c.login.onAnswer()
 	}
-	if hasLimitError(b[:n]) {
+	if transport.HasLimitError(b[:n]) {
 		c.login.isServerFull.Store(true)
 	}
 	return n, err

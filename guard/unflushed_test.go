@@ -61,16 +61,13 @@ func TestUnflushed(t *testing.T) {
 	nc, err := nats.Connect(b.URL(), nats.Timeout(timeout), nats.SetCustomDialer(d), nats.MaxReconnects(-1), nats.ReconnectWait(time.Millisecond), Option(Config{}))
 	check(err)
 	defer nc.Close()
-	if f := unflushedField(nc); !f.IsValid() {
-		t.Fatalf("nats.go %s has no field Conn.bw.bufs any more: look for the new one", nats.Version)
-	}
 	other, err := nats.Connect(b.URL(), nats.Timeout(timeout))
 	check(err)
 	defer other.Close()
 	sub, err := other.SubscribeSync("orders")
 	check(err)
 	check(other.FlushTimeout(timeout))
-	<-guardOf(nc).followed // from now on, the guard knows that the program has not called Drain
+	testenv.Eventually(t, "that the guard follows nats.go", guardOf(nc).client.WillReconnect)
 	connected := nc.StatusChanged(nats.CONNECTED)
 	for n := range 20 {
 		publish := func() { check(nc.Publish("orders", []byte(strconv.Itoa(n)))) }

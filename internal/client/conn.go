@@ -74,7 +74,7 @@ type outbound struct {
 	isPaused    bool              // send no messages for now: see prepareGroups
 	isDelayed   bool              // the same, for a fixed time after a reconnect: see firstDelay
 
-	isReset bool // the end of the connection has discarded the socket's data; set before conn.closed is closed
+	exit takeback.Exit // set before conn.closed is closed
 
 	// Owned by the writer. The supervisor reads them after the writer has ended.
 	log          *takeback.Log // the messages that may still be in the kernel; may be nil
@@ -171,14 +171,14 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
-		c.out.isReset = c.mustReset(loss)
-		if c.out.isReset {
+		c.out.exit = c.exit(loss)
+		if c.out.exit.MustReset() {
 			c.out.log.Stop() // detach calls Take
 		}
 		close(c.closed)
 		signal(c.core.wake) // it may be the spare line
 		switch {
-		case c.out.isReset:
+		case c.out.exit.MustReset():
 			c.core.goUntilClosed(liveness.Reset(c.nc))
 		case halfClose:
 			c.core.goUntilClosed(liveness.HalfClose(c.nc))
@@ -190,20 +190,19 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 	})
 }
 
-// mustReset reports whether the end of c must discard the data in its socket. After Close, no newer message can overtake it.
-func (c *conn) mustReset(loss *connection.Loss) bool {
-	return c.out.isOwn.Load() && liveness.IsCutOff(cmp.Or(c.stale.Load(), loss)) && c.core.ctx.Err() == nil
+func (c *conn) exit(loss *connection.Loss) takeback.Exit {
+	return takeback.Exit{
+		Loss:      cmp.Or(c.stale.Load(), loss),
+		HasNext:   c.out.isOwn.Load() && c.core.ctx.Err() == nil,
+		HasBuffer: c.core.cfg.AwayBuffer != 0,
+	}
 }
 
 // takeBack returns the messages that have never left the socket of c, which has ended. err is for Event.TakeBackErr.
 func (c *conn) takeBack() (messages []byte, err error) {
-	switch {
-	case liveness.MayBePaused(cmp.Or(c.stale.Load(), c.loss)):
-		return nil, takeback.ErrAcknowledged
-	case !c.out.isReset:
-		return nil, nil
-	case c.core.cfg.AwayBuffer == 0:
-		return nil, takeback.ErrNoBuffer
+	ok, err := c.out.exit.MayTakeBack()
+	if !ok {
+		return nil, err
 	}
 	messages, _, err = c.out.log.Take()
 	return messages, err

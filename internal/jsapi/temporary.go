@@ -14,16 +14,6 @@ import (
 // ErrAway is the error for the status "no responders", if JetStream has answered before or runs on another server.
 var ErrAway = errors.New("JetStream has no responders; the server with the stream may be down or not connected")
 
-// More values of Error.ErrCode.
-const (
-	errIncomplete      = 10004 // not all servers of a cluster have answered
-	errNotAvailable    = 10008 // a cluster has no leader
-	errStoreFailed     = 10077 // the description has the reason, for example a limit of the stream
-	errStreamOffline   = 10118 // the server with the stream is down
-	errConsumerOffline = 10119
-	errNotReady        = 10163 // the last sequence of a subject is not known yet
-)
-
 // OnlyReads reports whether subject is that of a request for stream names, or for the state of a stream or a consumer.
 func OnlyReads(subject string) bool {
 	return subject == StreamNames || strings.HasPrefix(subject, Prefix+"STREAM.INFO.") || strings.HasPrefix(subject, Prefix+"CONSUMER.INFO.")
@@ -67,16 +57,7 @@ func IsLeaderless(answer []byte) bool {
 // replicaSilence is the time after which a replica counts as unreachable. Replicas answer their leader every second.
 const replicaSilence = 5 * time.Second
 
-// IsTemporary reports whether the cause of e will probably end by itself within seconds. The status 503 does not show
-// that: a full stream and a full disk have it, too.
+// IsTemporary reports whether the cause of e will probably end by itself within seconds.
 func IsTemporary(e *Error) bool {
-	switch e.ErrCode {
-	case errIncomplete, errNotAvailable, errStreamOffline, errConsumerOffline, errNotReady, ErrUnderWay:
-		return true
-	case errStoreFailed:
-		return e.Description == "store is closed" // the server shuts down
-	case 0: // errors of a cluster's replication have no number
-		return e.Code == wire.StatusNoResponders
-	}
-	return false
+	return wire.IsTemporaryAPIError(e.Code, e.ErrCode, e.Description)
 }

@@ -68,9 +68,11 @@ var layers = [][]string{
 	{"internal/client/clienterr", "internal/client/repeat", "internal/client/sockerr"},
 	{"connection"},
 	{"health/...", "internal/client/eventfilter", "internal/client/stall", "internal/overdue"},
-	{"internal/client/liveness", "internal/client/takeback"},
-	{"internal/client/merge", "internal/client/search"},
-	{"internal/client/lines"},
+	{"internal/client/liveness"},
+	{"internal/client/merge", "internal/client/search", "internal/client/takeback"},
+	{"guard/internal/natsprivate", "internal/client/lines"},
+	{"guard/internal/transport"},
+	{"guard/internal/twolines"},
 	{"guard", "internal/client"},
 	{"internal/programs/proxy", "publisher"},
 	{"internal/programs/move", "subscriber"},
@@ -136,7 +138,7 @@ type ban struct {
 }
 
 var (
-	clientPackages = []string{"connection", "guard", "health/...", "internal/client/...", "publisher", "subscriber"}
+	clientPackages = []string{"connection", "guard/...", "health/...", "internal/client/...", "publisher", "subscriber"}
 	brokerPackages = []string{"broker/..."}
 )
 
@@ -172,6 +174,19 @@ func TestBans(t *testing.T) {
 		for _, b := range bans {
 			if i := slices.IndexFunc(p.Deps, b.isBanned); i >= 0 && oneOf(b.packages...)(path) {
 				t.Errorf("%s links %s, but %s", path, p.Deps[i], b.reason)
+			}
+		}
+	}
+}
+
+// A reviewer of the guard must distrust only one package. Without reflect and unsafe, the others cannot reach a private field
+// of nats.go.
+func TestOnlyOnePackageReachesIntoNATSGo(t *testing.T) {
+	for path, p := range list(t, "./guard/...") {
+		isAllowed := path == "vigil/guard/internal/natsprivate"
+		for _, tool := range []string{"reflect", "unsafe"} {
+			if imports := slices.Contains(p.Imports, tool); imports != isAllowed {
+				t.Errorf("%s imports %s: %t, want %t", path, tool, imports, isAllowed)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // The oldest releases with which the guard works. This nats.go needs this Go.
 const oldestGo, oldestNATS = "1.23.0", "v1.44.0"
 
-// guardModule returns the files of a module that has only the guard and the packages that it imports, without tests.
+// guardModule returns the files of a module that has only the guard, package health, and the packages that they import, without tests.
 // Their texts still have the module path oldPath.
 func guardModule(all []file, oldPath string) ([]file, error) {
 	files := []file{
@@ -24,7 +24,7 @@ func guardModule(all []file, oldPath string) ([]file, error) {
 	if i := slices.IndexFunc(all, func(f file) bool { return f.name == "LICENSE" }); i >= 0 {
 		files = append(files, all[i])
 	}
-	packages := []string{"guard"}
+	packages := []string{"guard", "health"}
 	for i := 0; i < len(packages); i++ {
 		for _, f := range all {
 			if path.Dir(f.name) != packages[i] || path.Ext(f.name) != ".go" || strings.HasSuffix(f.name, "_test.go") {

@@ -3,7 +3,6 @@ package search
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,12 +52,7 @@ type Search[C any] struct {
 	foundAt *Target // of the last result
 
 	mu       sync.Mutex
-	refusals []refusal // at most one for each address, the latest last; guarded by mu
-}
-
-type refusal struct {
-	target Target
-	err    error
+	refusals refusals // guarded by mu
 }
 
 // New prepares a search, which ends with ctx or Stop.
@@ -84,7 +78,9 @@ func (s *Search[C]) Find() (conn C) {
 func (s *Search[C]) Run(found func(C)) {
 	if s.foundAt != nil {
 		s.plan.Fail(s.foundAt.Address, Unfinished, time.Now())
-		s.recordRefusal(*s.foundAt, Failure{Outcome: Unfinished})
+		s.mu.Lock()
+		s.refusals.forget(*s.foundAt, time.Now())
+		s.mu.Unlock()
 	}
 	if s.plan.request.NeedsSlot {
 		hasSlot := doubtLogins.acquire(s.ctx)
@@ -109,22 +105,35 @@ func (s *Search[C]) Run(found func(C)) {
 func (s *Search[C]) Refusal() (Target, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.refusals) == 0 {
-		return Target{}, nil
-	}
-	last := s.refusals[len(s.refusals)-1]
-	return last.target, last.err
+	latest := s.refusals.latest()
+	return latest.target, latest.err
+}
+
+// IsRefused reports whether servers answer, but no login works. After RecordAnswer, a login that hangs counts, too.
+func (s *Search[C]) IsRefused(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.refusals.isRefused(now)
+}
+
+// RecordAnswer is for a Try that has got a server's first data. If the login then works, it must call RecordLogin.
+func (s *Search[C]) RecordAnswer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refusals.answeredAt = time.Now()
+}
+
+// RecordLogin forgets all refusals, because the host can use a server.
+func (s *Search[C]) RecordLogin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refusals = refusals{}
 }
 
 func (s *Search[C]) recordRefusal(t Target, f Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.Outcome != Unsuitable { // behind a load balancer, another server at this address may still refuse
-		s.refusals = slices.DeleteFunc(s.refusals, func(r refusal) bool { return r.target.Address == t.Address })
-	}
-	if f.Outcome == Rejected || f.Outcome == NoRoom {
-		s.refusals = append(s.refusals, refusal{t, f.Err})
-	}
+	s.refusals.addFailure(t, f, time.Now())
 }
 
 // round is one call of Run.

@@ -9,7 +9,6 @@
 package takeback
 
 import (
-	"errors"
 	"net"
 	"slices"
 	"sync"
@@ -53,13 +52,6 @@ type Log struct {
 	acceptedAtStop int64
 	stopErr        error
 }
-
-// Reasons why no message is taken back, for connection.Event.TakeBackErr.
-var (
-	ErrUnsupported  = errors.New("that needs Linux with TCP_INFO, and a dialer that returns a plain TCP socket")
-	ErrAcknowledged = errors.New("the server may be paused and still read them, or a proxy has accepted them")
-	ErrNoBuffer     = errors.New("there is no reconnect buffer for them")
-)
 
 // NewLog returns nil if nc does not support a take-back. accepted counts the bytes that nc has accepted, below TLS. With
 // unacknowledged, Take also returns the messages that were sent and not acknowledged. The server may have those.

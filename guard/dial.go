@@ -1,0 +1,181 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/connection"
+	"vigil/guard/internal/natsprivate"
+	"vigil/guard/internal/transport"
+)
+
+// inProcess is the address of nats.InProcessServer, and its name in events.
+const inProcess = "in process"
+
+// eventName returns an address as events show it, until nats.go knows the server's URL.
+func eventName(address string) string {
+	if address == inProcess {
+		return inProcess
+	}
+	return "nats://" + address
+}
+
+// dialer is the guard's nats.CustomDialer, and its nats.InProcessConnProvider.
+type dialer struct{ guard *guard }
+
+func (d *dialer) Dial(network, address string) (net.Conn, error) {
+	return d.guard.dial(network, address)
+}
+
+func (d *dialer) InProcessConn() (net.Conn, error) { return d.guard.dial("", inProcess) }
+func (d *dialer) SkipTLSHandshake() bool           { return d.guard.hooks.dialerDoesTLS() }
+
+var errUsedTwice = errors.New("guard: these nats.Options already guard another connection; " +
+	"make new ones, with another guard.Option, for each Connect")
+
+// dial returns a transport for nats.go, which holds its lock meanwhile. It uses the candidate's
+// connection if there is one.
+func (g *guard) dial(network, address string) (net.Conn, error) {
+	if err := g.hooks.check(); err != nil {
+		return nil, g.reportMisuse(err)
+	}
+	if g.isUsedTwice() {
+		return nil, errUsedTwice
+	}
+	if nc := g.client.Conn(); nc != nil { // nats.MaxReconnects may come after guard.Option
+		g.mu.Lock()
+		continueAfterRefusals(&nc.Opts)
+		g.mu.Unlock()
+	}
+	if extra, ok := g.hooks.dialer.(*extraDialer); ok { // nats.go has only the host name
+		address = extra.attempt.Address
+	}
+	next := g.takeCandidate(address)
+	d := transport.Dialled{Conn: next.conn, Address: eventName(next.Address), ReadAhead: next.info}
+	if d.Conn == nil {
+		g.beginAttempt(d.Address)
+		socket, err := g.dialForNATS(network, next.Address)
+		if err != nil {
+			g.attemptFailed(err)
+			return nil, err
+		}
+		d.Conn = socket
+	}
+	c := transport.New(transportHost{g}, g.client, d)
+	g.onDialled(c)
+	return c, nil
+}
+
+// isUsedTwice reports whether a dial comes from a second nats.Conn, for example because the program
+// has used one nats.Options for two connections.
+//
+// A single nats.Conn closes its transport before it dials again, except after a login that failed
+// during a reconnect. And it never dials after Close.
+func (g *guard) isUsedTwice() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	c := g.latest
+	isOpen := c != nil && !c.HasEnded()
+	if g.current.State == connection.StateConnecting { // nats.go makes its first connection
+		return isOpen && c.HasTriedLogin() && !g.hooks.options.RetryOnFailedConnect
+	}
+	isStale := isOpen && c.StaleLoss() != nil
+	return g.isClosedLocked() || g.inUse != nil || isStale
+}
+
+func (g *guard) onDialled(c *transport.Conn) {
+	g.mu.Lock()
+	previous := g.latest
+	g.latest = c
+	g.known.id = ""
+	g.mu.Unlock()
+	if previous != nil {
+		c.Succeed(previous)
+	}
+	if m := g.merger.Load(); m != nil {
+		m.SetOwn(c)
+		// Owned by c. Ends when nats.go has tried to log in.
+		go g.yieldIfRefused(c)
+	}
+}
+
+// dialFunc makes the connection for an attempt.
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+// dialForSearch is the usual dialFunc. It keeps the program's timeout: in a search, a silent
+// address does not delay the others.
+func (g *guard) dialForSearch(ctx context.Context, network, address string) (net.Conn, error) {
+	return g.hooks.open(ctx, g.hooks.netDialer(), network, address)
+}
+
+func (g *guard) dialForNATS(network, address string) (net.Conn, error) {
+	d := g.hooks.netDialer()
+	d.Timeout = g.dialTimeout(address, d.Timeout)
+	return g.hooks.open(context.Background(), d, network, address)
+}
+
+// shortDialTimeout, plus a round trip, limits the first dial of each address after a loss. nats.go
+// holds its lock while it dials, and Publish waits for that lock. So a dead server must not delay
+// the attempt to reach the next one.
+const shortDialTimeout = 500 * time.Millisecond
+
+// dialTimeout returns how long nats.go's dial of address may take. timeout is the limit from its
+// options, or 0 for none.
+func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	numAddresses := len(g.known.Servers)
+	for _, addresses := range g.resolver.Known() {
+		numAddresses += len(addresses) - 1 // they replace one host name
+		if slices.Contains(addresses, address) {
+			timeout /= time.Duration(len(addresses)) // they share the limit, as in nats.go
+		}
+	}
+	attempt := g.current.Attempt // 0 before a loss
+	hasUntriedAddress := attempt > 0 && attempt < numAddresses
+	short := g.outage.idleRTT + shortDialTimeout
+	isLonger := timeout == 0 || timeout > short
+	if hasUntriedAddress && isLonger {
+		return short
+	}
+	return timeout
+}
+
+// netDialer returns the dialer that nats.go would use if the program has no nats.CustomDialer.
+func (h *hooks) netDialer() net.Dialer {
+	o := h.options
+	d := net.Dialer{Timeout: cmp.Or(o.Timeout, nats.DefaultTimeout)}
+	if o.Dialer != nil {
+		d = *o.Dialer
+	}
+	if allow := natsprivate.AllowMultipathTCP(o); allow != nil {
+		d.SetMultipathTCP(*allow)
+	}
+	return d
+}
+
+// open connects with d, unless the program has its own dialer or an in-process server. The end of
+// ctx does not interrupt those.
+func (h *hooks) open(ctx context.Context, d net.Dialer, network, address string) (net.Conn, error) {
+	if address != inProcess && h.dialer == nil {
+		return d.DialContext(ctx, network, address)
+	}
+	select {
+	case h.turn <- struct{}{}:
+		defer func() { <-h.turn }()
+	case <-ctx.Done():
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if address == inProcess {
+		return h.server.InProcessConn()
+	}
+	return h.dialer.Dial(network, address)
+}

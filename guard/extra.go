@@ -1,0 +1,161 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/guard/internal/natsprivate"
+	"vigil/guard/internal/transport"
+	"vigil/guard/internal/twolines"
+	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/search"
+)
+
+// extraSearch is the guard's part of the search for a second server.
+type extraSearch struct {
+	guard  *guard
+	own    *transport.Conn
+	server lines.Server // of own
+	failed string       // this address is tried last
+}
+
+func (s extraSearch) prepare(r search.Request) *search.Search[*twolines.Extra] {
+	return search.New(context.Background(), r, search.Host[*twolines.Extra]{
+		Timing: search.Timing{
+			Backoff:  search.Backoff{Base: search.DefaultBase},
+			LinkTime: loginRoundTrips * s.own.IdleRTT(),
+		},
+		Targets: s.targets,
+		Try:     s.try,
+		Discard: (*twolines.Extra).Close,
+	})
+}
+
+// targets includes the address in use: it may be that of a load balancer.
+func (s extraSearch) targets(ctx context.Context) []search.Target {
+	var good, failed []search.Target
+	for _, t := range s.guard.targets(ctx, s.own) {
+		if eventName(t.Address) == s.failed {
+			failed = append(failed, t)
+		} else {
+			good = append(good, t)
+		}
+	}
+	return append(good, failed...)
+}
+
+func (s extraSearch) try(ctx context.Context, a search.Attempt) (*twolines.Extra, *search.Failure) {
+	const isOwnStale = false // the guard searches for a probe then
+	g := s.guard
+	began := time.Now()
+	x, wasAnswered, err := g.connectExtra(ctx, a)
+	switch {
+	case err == nil && x.Server.CanReplace(s.server, isOwnStale):
+		return x, nil
+	case err == nil:
+		x.Close()
+		return nil, &search.Failure{Outcome: search.Unsuitable}
+	case !wasAnswered && g.hooks.dialer != nil && time.Since(began) > search.ParallelDelay:
+		// The program's dialer runs one call at a time. So this attempt could have delayed
+		// nats.go's next connection, and gets the long waits of an expensive one.
+		return nil, &search.Failure{Outcome: search.Unfinished, Err: err}
+	}
+	return nil, failedLogin(searchError(a.Target, err), wasAnswered)
+}
+
+// searchError returns the error of an attempt for events and the status.
+func searchError(t search.Target, err error) error {
+	var withURL *url.Error
+	if errors.As(err, &withURL) { // the URL may have a password or a token
+		err = withURL.Err
+	}
+	return fmt.Errorf("%s: %w", t.Address, err)
+}
+
+// connectExtra logs in at a server. wasAnswered is true if the server has sent data.
+func (g *guard) connectExtra(
+	ctx context.Context, a search.Attempt,
+) (x *twolines.Extra, wasAnswered bool, err error) {
+	lifetime, cut := context.WithCancel(context.Background())
+	detach := context.AfterFunc(ctx, cut)
+	defer detach() // the connection outlives the attempt
+	o := g.extraOptions(a.Target)
+	o.CustomDialer = &extraDialer{parent: g, lifetime: lifetime, attempt: a}
+	child, err := newGuard(Config{Heartbeat: g.cfg.Heartbeat}, &o, g)
+	if err != nil {
+		cut()
+		return nil, false, err
+	}
+	nc, err := o.Connect()
+	c := child.latestTransport()
+	if err != nil {
+		cut()
+		wasAnswered = c != nil && c.Activity.Received.Load() > 0
+		return nil, wasAnswered, err
+	}
+	natsprivate.MarkAsExtra(nc)
+	x = &twolines.Extra{Name: a.URL.String(), Conn: nc, Transport: c, Cut: cut}
+	x.Server.ID = nc.ConnectedServerId()
+	x.Server.Cluster = nc.ConnectedClusterName()
+	return x, true, nil
+}
+
+// extraOptions returns the options for an extra connection to t. If the program's connection has
+// TLS, they demand it of t, too.
+func (g *guard) extraOptions(t search.Target) nats.Options {
+	o := g.reconnectOptions(t)
+	o.AsyncErrorCB = func(nc *nats.Conn, _ *nats.Subscription, err error) { g.onRefusal(nc, err) }
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	o.Secure = o.Secure || g.known.hasTLS
+	return o
+}
+
+// extraDialer is the nats.CustomDialer of an extra connection. It closes the socket when lifetime
+// ends.
+type extraDialer struct {
+	parent   *guard
+	lifetime context.Context
+	attempt  search.Attempt
+}
+
+func (d *extraDialer) Dial(network, address string) (net.Conn, error) {
+	socket, err := d.parent.dialForSearch(d.lifetime, network, address)
+	if err != nil {
+		return nil, err
+	}
+	d.attempt.Connected()
+	context.AfterFunc(d.lifetime, func() { socket.Close() })
+	return socket, nil
+}
+
+func (d *extraDialer) SkipTLSHandshake() bool { return d.parent.hooks.dialerDoesTLS() }
+
+// yieldIfRefused calls yieldExtra if a connection limit makes nats.go's login on c fail. No handler
+// gets that error.
+func (g *guard) yieldIfRefused(c *transport.Conn) {
+	nc := g.client.Conn()
+	if nc == nil {
+		return
+	}
+	// nats.go holds its lock from the dial to the end of the login, so this waits for the result.
+	err := nc.LastError()
+	if liveness.IsConnectionLimit(err) || c.IsServerFull() {
+		g.yieldExtra()
+	}
+}
+
+// yieldExtra frees the places of the extra connections for the program's next login. No new one is
+// made until that has worked.
+func (g *guard) yieldExtra() {
+	if m := g.merger.Load(); m != nil {
+		m.Yield()
+	}
+}

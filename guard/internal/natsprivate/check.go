@@ -1,0 +1,92 @@
+package natsprivate
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// CheckWrites returns nil if this release of nats.go reacts to the writes of this package as
+// expected. Names and types do not show that: nats.go has changed the meaning of pBytes, and kept
+// both. Version numbers would turn the protection off at each release.
+//
+// The first call tries the writes on connections in memory, which takes milliseconds. If nats.go
+// does not react at all, it takes about 5 s. Later calls return the same result.
+//
+// The check has two limits. It cannot catch a panic in one of nats.go's own goroutines. And within
+// testing/synctest it compares only names and types, because nats.go's pool of timers would pass a
+// virtual timer to other tests.
+func CheckWrites() error {
+	err := checkFieldsOnce()
+	if err != nil || isVirtualTime() {
+		return err
+	}
+	return checkBehaviourOnce()
+}
+
+var (
+	checkFieldsOnce    = sync.OnceValue(checkFields)
+	checkBehaviourOnce = sync.OnceValue(checkBehaviour)
+)
+
+// isVirtualTime reports whether the caller runs in testing/synctest. Only that clock has no
+// monotonic reading.
+func isVirtualTime() bool {
+	now := time.Now()
+	return now == now.Round(0)
+}
+
+func checkFields() error {
+	sub := finder{owner: reflect.ValueOf(new(nats.Subscription))}
+	findSubFields(&sub)
+	conn := finder{owner: reflect.ValueOf(new(nats.Conn))}
+	find[sync.RWMutex](&conn, "subsMu")
+	find[int64](&conn, "ssid")
+	missing := slices.Concat(sub.missing, conn.missing, missingBarrierFields())
+	if len(missing) > 0 {
+		return fmt.Errorf("these private fields have changed: %s", strings.Join(missing, ", "))
+	}
+	return nil
+}
+
+// checkBehaviour runs the rehearsal in a goroutine, because a changed nats.go may block or panic.
+func checkBehaviour() error {
+	result := make(chan error, 1)
+	// Ends with the rehearsal. If nats.go blocks that for good, it stays.
+	go func() {
+		defer func() {
+			if p := recover(); p != nil {
+				result <- fmt.Errorf("the check of its private fields panics: %v", p)
+			}
+		}()
+		result <- rehearse()
+	}()
+	// A step that fails by itself ends sooner, and has a better error.
+	hasEnded := poll(2*maxPolls, func() bool { return len(result) > 0 })
+	if !hasEnded {
+		return errors.New("the check of its private fields does not end")
+	}
+	return <-result
+}
+
+// maxPolls limits each wait of the rehearsal. It counts turns and not time: on a busy or stopped
+// machine, a turn takes longer, and nats.go's goroutines still get as many.
+const maxPolls = 5000
+
+func poll(limit int, isDone func() bool) bool {
+	for range limit {
+		if isDone() {
+			return true
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return false
+}
+
+func eventually(isDone func() bool) bool { return poll(maxPolls, isDone) }

@@ -1,0 +1,142 @@
+package natsprivate
+
+import (
+	"bytes"
+	"crypto/tls"
+	"maps"
+	"net"
+	"net/url"
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/wire"
+)
+
+// LockMode selects what a function does if another goroutine holds nats.go's lock.
+type LockMode uint8
+
+const (
+	Wait   LockMode = iota // it waits for the lock
+	NoWait                 // it returns no result
+)
+
+// withLock calls read while it holds a lock of nc for reading. It does nothing if this release has
+// no such lock.
+func withLock(nc *nats.Conn, name string, mode LockMode, read func()) {
+	mu := field[sync.RWMutex](reflect.ValueOf(nc), name)
+	if mu == nil {
+		return
+	}
+	if mode == Wait {
+		mu.RLock()
+	} else if isLocked := mu.TryRLock(); !isLocked {
+		return
+	}
+	defer mu.RUnlock()
+	read()
+}
+
+// Pool is a copy of nats.go's list of servers.
+type Pool struct {
+	Servers []*url.URL       // only scheme, host and port
+	Logins  map[string]Login // by host and port
+}
+
+// Login has the settings that nats.go stores for each server.
+type Login struct {
+	URL     string // may have a password or a token
+	TLSName string // for a discovered IP address: the host name of the server that announced it
+}
+
+// Servers copies nats.go's list of servers. The result is empty if it cannot be read. A blocked
+// write holds the lock.
+func Servers(nc *nats.Conn, mode LockMode) (pool Pool) {
+	list := fieldValue(reflect.ValueOf(nc), "srvPool")
+	if list.Kind() == reflect.Slice {
+		withLock(nc, "mu", mode, func() { pool = copyPool(list) })
+	}
+	return pool
+}
+
+func copyPool(list reflect.Value) Pool {
+	pool := Pool{Logins: make(map[string]Login)}
+	for i := range list.Len() {
+		server := list.Index(i)
+		tlsName := field[string](server, "tlsName")
+		address := field[*url.URL](server, "URL")
+		if address == nil {
+			address = field[*url.URL](server, "url") // before nats.go 1.49
+		}
+		if address == nil || tlsName == nil {
+			return Pool{}
+		}
+		u := *address
+		pool.Servers = append(pool.Servers, &url.URL{Scheme: u.Scheme, Host: u.Host})
+		if _, isListed := pool.Logins[u.Host]; !isListed {
+			pool.Logins[u.Host] = Login{URL: u.String(), TLSName: *tlsName}
+		}
+	}
+	return pool
+}
+
+// Subscriptions returns the subscriptions of nc. ok is false if they cannot be read. A blocked
+// write does not hold their lock, but the program's handler for closed subscriptions may.
+func Subscriptions(nc *nats.Conn, mode LockMode) (all []*nats.Subscription, ok bool) {
+	subs := field[map[int64]*nats.Subscription](reflect.ValueOf(nc), "subs")
+	if subs == nil {
+		return nil, false
+	}
+	withLock(nc, "subsMu", mode, func() {
+		all = slices.Collect(maps.Values(*subs))
+		ok = true
+	})
+	return all, ok
+}
+
+// TLSVersion returns the version of TLS that nc uses, such as "TLS 1.3". It returns "" for plain
+// text, and if it cannot be read.
+//
+// nats.Conn.TLSConnectionState reads the connection's status without the lock. That is a data race
+// if the connection is lost or closed at the same time.
+func TLSVersion(nc *nats.Conn) string {
+	conn := field[net.Conn](reflect.ValueOf(nc), "conn")
+	if conn == nil {
+		return ""
+	}
+	var secure *tls.Conn
+	withLock(nc, "mu", Wait, func() { secure, _ = (*conn).(*tls.Conn) })
+	if secure == nil {
+		return ""
+	}
+	state := secure.ConnectionState()
+	if !state.HandshakeComplete {
+		return ""
+	}
+	return tls.VersionName(state.Version)
+}
+
+// UnflushedLocked returns a copy of nats.go's write buffer, or nil if it cannot be read. nats.go
+// must hold its lock.
+func UnflushedLocked(nc *nats.Conn) []byte {
+	buffer := writeBuffer(nc)
+	if buffer == nil {
+		return nil
+	}
+	return bytes.Clone(*buffer)
+}
+
+func writeBuffer(nc *nats.Conn) *[]byte {
+	return field[[]byte](pointerField(reflect.ValueOf(nc), "bw"), "bufs")
+}
+
+// MarkAsExtra lets monitoring recognize the subscriptions of nc by their IDs. nc must not have any
+// yet. CheckWrites must have succeeded.
+func MarkAsExtra(nc *nats.Conn) {
+	mu := field[sync.RWMutex](reflect.ValueOf(nc), "subsMu")
+	mu.Lock()
+	defer mu.Unlock()
+	*field[int64](reflect.ValueOf(nc), "ssid") = wire.SecondSIDs
+}

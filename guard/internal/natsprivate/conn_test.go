@@ -1,0 +1,51 @@
+package natsprivate
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testsupport/testenv"
+)
+
+func connect(t *testing.T) *nats.Conn {
+	nc := testenv.MustGet[*fakeServer](t)(connectToFake()).nc
+	t.Cleanup(nc.Close)
+	return nc
+}
+
+// The guard works without these fields, so only this test shows that a release has renamed one.
+func TestFieldsThatAreOnlyRead(t *testing.T) {
+	nc := connect(t)
+	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+	if writeBuffer(nc) == nil {
+		t.Error("Conn.bw.bufs is missing")
+	}
+	if all, _ := Subscriptions(nc, Wait); len(all) != 1 || all[0] != sub {
+		t.Errorf("the subscriptions are %v", all)
+	}
+	if pool := Servers(nc, Wait); pool.Logins["127.0.0.1:4222"].URL != nats.DefaultURL {
+		t.Errorf("the servers are %v", pool)
+	}
+}
+
+// This test needs the race detector to find a missing lock. The guard's TestTransports checks the result with TLS.
+func TestTLSVersionWhileClosing(t *testing.T) {
+	t.Parallel()
+	nc := connect(t)
+	closed := make(chan struct{}, 1)
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for last := false; !last; {
+			last = len(closed) > 0 // unlike a receive, len does not synchronize with Close
+			if version := TLSVersion(nc); version != "" {
+				t.Errorf("a plain connection has %q", version)
+				return
+			}
+		}
+	})
+	nc.Close()
+	closed <- struct{}{}
+	reader.Wait()
+}

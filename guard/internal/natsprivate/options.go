@@ -1,0 +1,138 @@
+package natsprivate
+
+import (
+	"net/url"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// This file uses only public fields. It needs reflection because older releases of nats.go lack
+// some of them.
+
+// option returns a field of o, or the zero Value if this release lacks it.
+func option(o *nats.Options, name string) reflect.Value {
+	return fieldValue(reflect.ValueOf(o), name)
+}
+
+// handlerOptions are the fields with the program's handlers. nats.go changes some of them under its
+// lock.
+var handlerOptions = []string{
+	"ConnectedCB", "ClosedCB", "DisconnectedCB", "DisconnectedErrCB", "AsyncErrorCB",
+	"ReconnectedCB", "ReconnectErrCB", "DiscoveredServersCB", "LameDuckModeHandler",
+}
+
+// WithoutHandlers returns a copy of o. It does not read the handlers, so it does not need nats.go's
+// lock.
+func WithoutHandlers(o *nats.Options) (result nats.Options) {
+	from := reflect.ValueOf(o).Elem()
+	to := reflect.ValueOf(&result).Elem()
+	for i := range from.NumField() {
+		f := from.Type().Field(i)
+		if f.IsExported() && !slices.Contains(handlerOptions, f.Name) {
+			to.Field(i).Set(from.Field(i))
+		}
+	}
+	return result
+}
+
+// loginOptions are the fields with the program's callbacks for a login.
+var loginOptions = []string{
+	"UserJWT", "SignatureCB", "TokenHandler", "UserInfo", "TLSCertCB", "RootCAsCB",
+	"WebSocketConnectionHeadersHandler",
+}
+
+// SerializeLoginCallbacks makes each of the program's callbacks for a login hold a token in turn
+// while it runs.
+func SerializeLoginCallbacks(o *nats.Options, turn chan struct{}) {
+	for _, name := range loginOptions {
+		f := option(o, name)
+		if !f.IsValid() || f.IsNil() {
+			continue
+		}
+		own := reflect.ValueOf(f.Interface()) // a copy, because the field changes
+		f.Set(reflect.MakeFunc(f.Type(), func(args []reflect.Value) []reflect.Value {
+			turn <- struct{}{}
+			defer func() { <-turn }()
+			return own.Call(args)
+		}))
+	}
+}
+
+// IgnoreDiscoveredServers sets that option. It does nothing before nats.go 1.49.
+func IgnoreDiscoveredServers(o *nats.Options) {
+	if f := option(o, "IgnoreDiscoveredServers"); f.IsValid() {
+		f.SetBool(true)
+	}
+}
+
+// AllowMultipathTCP returns that option. It returns nil before nats.go 1.54.
+func AllowMultipathTCP(o *nats.Options) *bool {
+	if f := field[*bool](reflect.ValueOf(o), "AllowMultipathTCP"); f != nil {
+		return *f
+	}
+	return nil
+}
+
+// HaveSameCode reports whether two handlers are the same function or method. Their receivers may
+// differ.
+func HaveSameCode[F nats.ConnHandler | nats.ErrHandler](a, b F) bool {
+	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer()
+}
+
+// serverCallback has the type func([]nats.Server, nats.ServerInfo) (*nats.Server, time.Duration).
+const serverCallback = "ReconnectToServerCB"
+
+// CanChooseServer is true since nats.go 1.49.
+var CanChooseServer = option(&nats.Options{}, serverCallback).IsValid()
+
+// Server is nats.Server.
+type Server struct {
+	URL        *url.URL
+	Reconnects int // the attempts that have failed
+}
+
+// Chooser chooses the server for each attempt to reconnect. nats.go holds its lock during both
+// methods.
+type Chooser interface {
+	// SetServers is called before each attempt.
+	SetServers([]Server)
+	// Choose returns the index of the server to dial without a delay. With -1, nats.go chooses. It
+	// is not called if the program's own callback has chosen a server.
+	Choose() int
+}
+
+// SetChooser needs CanChooseServer.
+func SetChooser(o *nats.Options, chooser Chooser) {
+	f := option(o, serverCallback)
+	own := reflect.ValueOf(f.Interface()) // a copy, because the field changes
+	noServer := reflect.Zero(f.Type().Out(0))
+	noDelay := reflect.ValueOf(time.Duration(0))
+	f.Set(reflect.MakeFunc(f.Type(), func(args []reflect.Value) []reflect.Value {
+		servers := args[0]
+		chooser.SetServers(copyServers(servers))
+		if !own.IsNil() {
+			choice := own.Call(args)
+			if !choice[0].IsNil() {
+				return choice
+			}
+		}
+		i := chooser.Choose()
+		if i < 0 {
+			return []reflect.Value{noServer, noDelay}
+		}
+		return []reflect.Value{servers.Index(i).Addr(), noDelay}
+	}))
+}
+
+func copyServers(list reflect.Value) []Server {
+	servers := make([]Server, list.Len())
+	for i := range servers {
+		s := list.Index(i)
+		servers[i].URL = s.FieldByName("URL").Interface().(*url.URL)
+		servers[i].Reconnects = int(s.FieldByName("Reconnects").Int())
+	}
+	return servers
+}

@@ -1,0 +1,142 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+)
+
+// maxSignalWait limits awaitDrainSignal. The host needs nats.go's lock for the signal, and a
+// blocked write may hold that.
+const maxSignalWait = 200 * time.Millisecond
+
+// Config has the settings for all transports of one nats.Conn.
+type Config struct {
+	Options              *nats.Options // options after the guard's may change it until the first dial
+	Heartbeat            heartbeat.Method
+	ResendUnacknowledged bool
+	Program              *Client // for an extra connection, the program's connection; else nil
+}
+
+// Client has the state of a nats.Conn that its transports share. Unlike those of nats.Conn, its
+// methods never wait for nats.go's lock.
+type Client struct {
+	// Fixed after construction.
+	cfg            Config
+	hasDrainSignal chan struct{} // closed by SetDrainSignal
+	done           chan struct{} // closed by Finish
+
+	nc               atomic.Pointer[nats.Conn]
+	draining, closed signal
+	confirmed        atomic.Pointer[connection.Tally] // nats.go's count at the last answered PING
+
+	mu      sync.Mutex
+	learned liveness.Learned // round trips that the last transport has measured; guarded by mu
+}
+
+// signal is a channel from nats.Conn.StatusChanged. Nothing receives from it, so it has a value
+// from the moment of the change.
+type signal struct {
+	ch atomic.Pointer[chan nats.Status]
+}
+
+func (s *signal) isSet() bool    { return s.ch.Load() != nil }
+func (s *signal) hasFired() bool { return s.isSet() && len(*s.ch.Load()) > 0 }
+
+// NewClient returns the state for a nats.Conn that has not connected yet.
+func NewClient(cfg Config) *Client {
+	c := &Client{cfg: cfg, hasDrainSignal: make(chan struct{}), done: make(chan struct{})}
+	c.confirmed.Store(new(connection.Tally))
+	return c
+}
+
+// program returns the client of the program's connection, which may be c itself.
+func (c *Client) program() *Client { return cmp.Or(c.cfg.Program, c) }
+
+// SetConn is called when nats.go has connected for the first time.
+func (c *Client) SetConn(nc *nats.Conn) { c.nc.Store(nc) }
+
+// Conn returns nil before SetConn.
+func (c *Client) Conn() *nats.Conn { return c.nc.Load() }
+
+// SetDrainSignal gets a channel that has a value once the program has called Drain. Call it once.
+func (c *Client) SetDrainSignal(ch chan nats.Status) {
+	c.draining.ch.Store(&ch)
+	close(c.hasDrainSignal)
+}
+
+// SetCloseSignal gets a channel that has a value once the nats.Conn is closed.
+func (c *Client) SetCloseSignal(ch chan nats.Status) { c.closed.ch.Store(&ch) }
+
+// HasCloseSignal reports whether IsClosed can know of a Close yet.
+func (c *Client) HasCloseSignal() bool { return c.closed.isSet() }
+
+// IsClosed reports whether the program, or nats.go itself, has closed the nats.Conn for good.
+func (c *Client) IsClosed() bool { return c.closed.hasFired() }
+
+// IsDraining reports whether the program has called Drain.
+func (c *Client) IsDraining() bool { return c.draining.hasFired() }
+
+// WillReconnect reports whether nats.go would surely reconnect after a loss. It is false before
+// SetDrainSignal.
+func (c *Client) WillReconnect() bool { return c.draining.isSet() && c.mayReconnect() }
+
+func (c *Client) mayReconnect() bool { return c.cfg.Options.AllowReconnect && !c.IsDraining() }
+
+func (c *Client) hasReconnectBuffer() bool { return c.cfg.Options.ReconnectBufSize >= 0 }
+
+// awaitDrainSignal makes IsDraining reliable for a transport that is lost right after Connect.
+func (c *Client) awaitDrainSignal() {
+	select {
+	case <-c.hasDrainSignal:
+	case <-time.After(maxSignalWait):
+	}
+}
+
+// Finish ends the work on old sockets. Call it once, after the nats.Conn is closed.
+func (c *Client) Finish() { close(c.done) }
+
+// Done returns a channel that Finish closes.
+func (c *Client) Done() <-chan struct{} { return c.done }
+
+// goUntilDone calls f in a goroutine. Its context ends with Finish.
+func (c *Client) goUntilDone(f func(context.Context)) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		f(ctx)
+	}()
+	go func() {
+		select {
+		case <-c.done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+}
+
+// UnconfirmedLocked returns the messages that the program has published since the last answered
+// PING, and the bytes of their payloads. It also works with TLS. nats.go must hold its lock, or be
+// closed.
+func (c *Client) UnconfirmedLocked() connection.Tally {
+	return publishedOf(&c.Conn().Statistics).Minus(*c.confirmed.Load())
+}
+
+func publishedOf(stats *nats.Statistics) connection.Tally {
+	return connection.Tally{Messages: int64(stats.OutMsgs), Bytes: int64(stats.OutBytes)}
+}
+
+// newDetector begins with the round trips of the last transport, if that had the same address.
+func (c *Client) newDetector(address string, lastHeard time.Time) heartbeat.Detector {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.learned.Detector(c.cfg.Heartbeat, address, lastHeard)
+}

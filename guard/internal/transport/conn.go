@@ -1,0 +1,130 @@
+package transport
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/takeback"
+)
+
+// Host is the owner of a transport. Only OnPong may wait for nats.go's lock.
+type Host interface {
+	// IsInUse reports whether the server of c has confirmed the subscriptions, and c was not lost
+	// since.
+	IsInUse(c *Conn) bool
+	// Emit passes an event to the program.
+	Emit(connection.Event)
+	// OnState gets the result of each check of the detector.
+	OnState(c *Conn, state heartbeat.State, now time.Time)
+	// OnPong is called for each answer to a PING of the guard.
+	OnPong(*Conn, Pong)
+	// OnStale is called when a transport that is in use becomes stale.
+	OnStale(*Conn, *connection.Loss)
+	// OnStillStale is then called every liveness.PollInterval.
+	OnStillStale()
+	// OnAlive is called when a stale transport works again. To keep it, the host calls MarkAlive.
+	OnAlive(*Conn)
+	// OnEnd is called once, before nats.go learns of the end.
+	OnEnd(*Conn, Ending)
+	// OnClose is called after that, for each Close. Unless the client is closed, nats.go holds its
+	// lock.
+	OnClose(*Conn)
+}
+
+// Conn is a transport: one connection of nats.go to a server.
+type Conn struct {
+	// Fixed after construction.
+	liveness.Socket
+	host            Host
+	client          *Client
+	address         string
+	suspendedBefore time.Duration // how long the machine had been suspended at New
+
+	login     login     // changed by the goroutine that logs in
+	in        reader    // changed by nats.go's reader
+	out       writer    // changed by the goroutine that writes
+	peer      peer      // has its own lock
+	pings     pingLog   // has its own lock
+	detection detection // changed by the watcher
+	end       endState  // set once, by End
+
+	// stale is nil unless the transport is stale, or was when it ended.
+	stale atomic.Pointer[staleness]
+}
+
+// Dialled is a new connection to a server.
+type Dialled struct {
+	Conn      net.Conn
+	Address   string // as events show it
+	ReadAhead []byte // data that the guard has read from Conn, and nats.go must still get
+}
+
+// New returns a transport on which nats.go can log in.
+func New(host Host, client *Client, d Dialled) *Conn {
+	c := &Conn{
+		Socket:          liveness.Socket{Conn: d.Conn, Activity: liveness.NewActivity(time.Now())},
+		host:            host,
+		client:          client,
+		address:         d.Address,
+		suspendedBefore: liveness.Suspended(),
+	}
+	c.in.ahead = d.ReadAhead
+	c.out.published.log = takeback.NewLog(d.Conn, &c.Activity.Sent, client.cfg.ResendUnacknowledged)
+	c.peer.server.Name = d.Address
+	c.peer.path = liveness.NewPath(d.Conn, c.Activity)
+	c.pings.lastPong.PingSent = time.Now()
+	c.end.done = make(chan struct{})
+	c.end.mayReport = make(chan struct{})
+	c.end.allowReport = sync.OnceFunc(func() { close(c.end.mayReport) })
+	if !c.Activity.KnowsTCP() {
+		// Without TCP_INFO, only finished writes show that the server is alive. With a large send
+		// buffer, writes would also finish if the server were dead.
+		liveness.LimitSendBuffer(d.Conn, c.Activity)
+	}
+	return c
+}
+
+// Address returns Dialled.Address.
+func (c *Conn) Address() string { return c.address }
+
+// TCP returns the kernel's data about the socket.
+func (c *Conn) TCP() connection.TCPEvidence { return liveness.TCPInfo(c.Conn, c.Activity) }
+
+// reader is the state of Read.
+type reader struct {
+	ahead     []byte      // the rest of Dialled.ReadAhead
+	isWaiting atomic.Bool // nats.go waits for the socket
+}
+
+// Read is called by nats.go, TLS or the WebSocket.
+func (c *Conn) Read(b []byte) (int, error) {
+	n, err := c.read(b)
+	if n > 0 && !c.HasTriedLogin() {
+		c.observeLoginRead(b[:n])
+	}
+	return n, err
+}
+
+func (c *Conn) read(b []byte) (int, error) {
+	if len(c.in.ahead) > 0 {
+		n := copy(b, c.in.ahead)
+		c.in.ahead = c.in.ahead[n:]
+		return n, nil
+	}
+	c.in.isWaiting.Store(true)
+	n, err := c.Socket.Read(b)
+	c.in.isWaiting.Store(false)
+	if n > 0 {
+		return n, nil
+	}
+	err = c.endOnError(err)
+	if err != nil && c.HasEnded() {
+		<-c.end.mayReport // during a drain, nats.go first handles the messages that have arrived
+	}
+	return 0, err
+}

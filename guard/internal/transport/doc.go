@@ -1,0 +1,36 @@
+// Package transport has the net.Conn that the guard gives to nats.go. All data passes through it,
+// below TLS and WebSocket. It detects that its server is silent, and keeps published messages for
+// the next transport. Its [Host] decides when to replace it.
+//
+// # nats.go's lock
+//
+// While a write blocks, nats.go holds a lock that its reader and most of its methods need. So a
+// transport looks only at the bytes that it receives, and at the kernel's TCP_INFO. nats.go itself
+// sends the PINGs, because only it can write through TLS. That call may wait for the lock, so it
+// runs in a goroutine of its own.
+//
+// # The life of a transport
+//
+//	New ─► login ─► Watch ─► watched ◄──────► stale        stale.go
+//	         │                  │               │
+//	         └──────────────────┴───► ended ◄───┘          end.go
+//
+// A stale transport stays open, because its server may only be paused. It ends with an error of the
+// socket, with nats.go's Close, or with the host's End.
+//
+// # Published messages
+//
+// A transport is plain if it has neither TLS nor a WebSocket. Only then can it see messages, and
+// save these three kinds for the next transport:
+//
+//	taken back   the socket had accepted them, but they never left the machine     published.go
+//	held         nats.go wrote them while the transport was stale, or had ended    held.go
+//	unflushed    they were in nats.go's buffer when it closed the transport        resend.go
+//
+// # Locks
+//
+// heldWrites.mu and published.writing are held during a write to the socket, in this order. No
+// exported method waits for them, except Write, Close, End and Succeed. All other locks are held
+// only briefly, and never during a call of the host. So the host may call the other methods with
+// its own lock held.
+package transport

@@ -1,0 +1,165 @@
+package transport
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/takeback"
+)
+
+// Ending describes the end of a transport.
+type Ending struct {
+	Loss     *connection.Loss
+	WasStale bool // OnStale has had this Loss
+
+	// Only set with WasStale.
+	TakenBack   connection.Tally
+	TakeBackErr error
+}
+
+// endState is the state of End.
+type endState struct {
+	once sync.Once
+
+	// Fixed after construction.
+	done        chan struct{}
+	mayReport   chan struct{} // closed when Read may return the loss to nats.go
+	allowReport func()        // closes mayReport; further calls do nothing
+
+	// Set before done is closed.
+	loss       *connection.Loss
+	isDraining bool // nats.go still handles the messages that have arrived
+}
+
+// Done returns a channel that is closed when c has ended.
+func (c *Conn) Done() <-chan struct{} { return c.end.done }
+
+// HasEnded reports whether Done is closed.
+func (c *Conn) HasEnded() bool {
+	select {
+	case <-c.end.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// EndLoss returns the reason for the end, or nil before it.
+func (c *Conn) EndLoss() *connection.Loss {
+	if !c.HasEnded() {
+		return nil
+	}
+	return c.end.loss
+}
+
+// End closes the socket, and nats.go gets loss as the reason. A stale transport keeps the loss with
+// which it became stale. Only the first call has an effect, and the others wait for it.
+func (c *Conn) End(loss *connection.Loss) {
+	c.end.once.Do(func() {
+		if c.HasTriedLogin() && !errors.Is(loss, ErrClosedByNATS) {
+			c.client.awaitDrainSignal()
+			c.end.isDraining = c.client.IsDraining()
+		}
+		e := Ending{Loss: loss}
+		if staleLoss := c.StaleLoss(); staleLoss != nil {
+			e = Ending{Loss: staleLoss, WasStale: true}
+			e.TakenBack, e.TakeBackErr = c.takeBack(staleLoss)
+		} else {
+			c.completeLoss(loss)
+		}
+		c.end.loss = e.Loss
+		close(c.end.done)
+		if c.end.isDraining {
+			// Owned by the transport. Ends when nats.go has drained its subscriptions, or is
+			// closed.
+			go c.reportAfterDrain()
+		} else {
+			c.end.allowReport()
+		}
+		c.host.OnEnd(c, e)
+		c.closeSocket(e.Loss)
+	})
+}
+
+// endOnError ends the transport if err is an error of the socket. It returns the error for nats.go
+// and its handlers.
+func (c *Conn) endOnError(err error) error {
+	if err == nil || isTimeout(err) { // after a timeout, the socket still works
+		return err
+	}
+	cause := liveness.CauseOfEnd(connection.CauseOfError(err), c.Server().InLameDuck)
+	c.End(&connection.Loss{Cause: cause, Err: err})
+	if !c.IsWatched() { // nats.go examines the errors of a login
+		return err
+	}
+	return c.end.loss
+}
+
+// completeLoss sets the missing fields of a loss.
+func (c *Conn) completeLoss(loss *connection.Loss) {
+	loss.Server = c.Server().Name
+	if loss.Cause.Stale() && loss.Err == nil {
+		loss.Err = nats.ErrStaleConnection // the error that programs know from nats.go
+	}
+	if loss.At.IsZero() {
+		loss.At = time.Now()
+	}
+	if loss.Evidence.LastHeard.IsZero() {
+		loss.Evidence.LastHeard = c.Activity.LastHeard()
+		loss.Evidence.Silence = loss.At.Sub(loss.Evidence.LastHeard)
+	}
+}
+
+// reportAfterDrain lets Read return the loss when nats.go has handled the messages that had
+// arrived. If nats.go knew of the loss sooner, it would drop them, although the program has called
+// Drain. The timeouts of nats.go limit the wait.
+func (c *Conn) reportAfterDrain() {
+	nc := c.client.Conn()
+	drained := nc.StatusChanged(nats.DRAINING_PUBS, nats.CLOSED)
+	if nc.Status() == nats.DRAINING_SUBS {
+		<-drained
+	}
+	c.end.allowReport()
+}
+
+func (c *Conn) exit(loss *connection.Loss) takeback.Exit {
+	program := c.client.program() // after an extra connection, it sends the replies
+	return takeback.Exit{
+		Loss:      loss,
+		HasNext:   program.mayReconnect() && !program.IsClosed(),
+		HasBuffer: c.client.mayReconnect() && c.client.hasReconnectBuffer(),
+		IsHidden:  !c.IsPlain(),
+	}
+}
+
+func (c *Conn) takeBack(loss *connection.Loss) (connection.Tally, error) {
+	ok, err := c.exit(loss).MayTakeBack()
+	if !ok {
+		return connection.Tally{}, err
+	}
+	return c.out.published.takeBack(c.Conn)
+}
+
+// closeSocket gives a server that may be paused a half-close, so that it still reads the published
+// messages when it continues. A server that is cut off gets a reset, so that they do not arrive
+// after newer ones.
+func (c *Conn) closeSocket(loss *connection.Loss) {
+	program := c.client.program()
+	switch {
+	case program.IsClosed():
+		c.linger()
+	case liveness.MayBePaused(loss):
+		program.goUntilDone(liveness.HalfClose(c.Conn))
+	case c.exit(loss).MustReset():
+		program.goUntilDone(liveness.Reset(c.Conn))
+	}
+	// Close the socket first. If the program's dialer has returned a TLS connection, its Close
+	// sends an alert, and could block because the socket is full.
+	liveness.Below(c.Conn).Close()
+	c.Conn.Close()
+}

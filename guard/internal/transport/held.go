@@ -1,0 +1,170 @@
+package transport
+
+import (
+	"cmp"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/lines"
+	"vigil/internal/client/takeback"
+)
+
+// maxHold is how long a write waits for a stale transport to become alive or to end, if its data
+// cannot be held or too much is held already. nats.go keeps its lock for the same time while it
+// dials.
+const maxHold = 2 * time.Second
+
+// longAgo is a deadline that ends a blocked write.
+var longAgo = time.Unix(1, 0)
+
+// heldWrites has data of nats.go that the socket has not accepted. If the transport becomes alive
+// again, the data goes to its socket. If it ends, the next transport publishes the messages in the
+// data.
+type heldWrites struct {
+	mu sync.Mutex
+
+	// Guarded by mu.
+	data []byte
+	// If the socket has accepted only the first part of an operation, that part is head, and the
+	// rest is data[:restLen]. Otherwise both are zero.
+	head    []byte
+	restLen int
+}
+
+// add adds b, of which the socket has accepted the first written bytes. If written is not 0,
+// nothing is held yet.
+func (h *heldWrites) add(b []byte, written int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.addLocked(b, written)
+}
+
+func (h *heldWrites) addLocked(b []byte, written int) {
+	h.data = append(h.data, b...)
+	h.dropSentLocked(written)
+}
+
+// dropSentLocked removes the first n bytes, which the socket has accepted.
+func (h *heldWrites) dropSentLocked(n int) {
+	// Find the operation that contains the last of these bytes.
+	start := 0
+	end := h.restLen
+	for end < n {
+		length, _ := takeback.Operation(h.data[end:])
+		start = end
+		end += length
+		h.head = nil
+	}
+	h.head = append(h.head, h.data[start:n]...)
+	h.data = h.data[n:]
+	h.restLen = end - n
+	if h.restLen == 0 {
+		h.head = nil
+	}
+}
+
+func (h *heldWrites) size() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.data)
+}
+
+// appendMessages appends the held messages to all. That includes a message of which only the first
+// part was sent, because the server cannot have it.
+func (h *heldWrites) appendMessages(all []byte) []byte {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for data := slices.Concat(h.head, h.data); len(data) > 0; {
+		length, isMessage := takeback.Operation(data)
+		if isMessage {
+			all = append(all, data[:length]...)
+		}
+		data = data[length:]
+	}
+	return all
+}
+
+// startHolding makes writes go to held, also a write that is blocked now.
+func (c *Conn) startHolding() {
+	c.out.mode.store(holding)
+	_ = c.Conn.SetWriteDeadline(longAgo)
+}
+
+// hold adds b[written:] to the held data. It returns false if writes are no longer held. The caller
+// must then write to the socket.
+func (c *Conn) hold(b []byte, written int) (isHeld bool) {
+	if c.StaleLoss() == nil { // older data must leave first
+		c.release(time.Time{})
+	}
+	h := &c.out.held
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !c.out.isHolding() {
+		return false
+	}
+	h.addLocked(b, written)
+	return true
+}
+
+// release writes the held data to the socket. If that succeeds, later writes are no longer held. If
+// the transport becomes stale again meanwhile, a deadline ends the write, and the rest of the data
+// stays held.
+func (c *Conn) release(deadline time.Time) {
+	h := &c.out.held
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !c.out.isHolding() {
+		return
+	}
+	_ = c.Conn.SetWriteDeadline(deadline)
+	n, err := c.writeSocket(h.data)
+	h.dropSentLocked(n)
+	if err != nil {
+		_ = c.endOnError(err) // nats.go's reader gets the loss
+		return
+	}
+	h.data = nil
+	c.out.mode.store(released)
+}
+
+// isHeldFull reports whether more data is held than nats.go would buffer while it reconnects.
+func (c *Conn) isHeldFull() bool {
+	limit := cmp.Or(c.client.cfg.Options.ReconnectBufSize, nats.DefaultReconnectBufSize)
+	return c.out.held.size() > limit
+}
+
+// awaitHeldSpace delays a write while too much data is held. In the first lines.MaxSearch of the
+// stale time, it waits only for maxHold, so that Close gets nats.go's lock. Later it acts as a full
+// socket: it fails at nats.go's deadline.
+func (c *Conn) awaitHeldSpace() error {
+	s := c.stale.Load()
+	if s == nil || !c.isHeldFull() {
+		return nil
+	}
+	if time.Since(s.loss.At) < lines.MaxSearch {
+		c.awaitEndOfStale(s, maxHold)
+		return nil
+	}
+	isOver := c.awaitEndOfStale(s, c.out.untilDeadline())
+	if !isOver {
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
+// delayIfStale is called after a write to the socket. If that data is probably lost, it delays the
+// next messages, so that most of them use the next transport.
+func (c *Conn) delayIfStale() {
+	s := c.stale.Load()
+	if s == nil || s.writes != delayWrites {
+		return
+	}
+	// TLS cannot continue after a timeout, so the delay may use only half of the remaining time.
+	if c.out.untilDeadline() > 2*maxHold {
+		c.awaitEndOfStale(s, maxHold)
+	}
+}

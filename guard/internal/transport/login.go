@@ -1,0 +1,87 @@
+package transport
+
+import (
+	"bytes"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/search"
+)
+
+// login has what the transport observes while nats.go logs in. All fields are fixed once isOver is
+// set.
+type login struct {
+	firstLine []byte      // the server's first line, as far as it has arrived
+	hasLine   bool        // the first line is complete, or is no INFO
+	info      search.Info // from that line
+	lastWrite time.Time   // the last write of a login ends with a PING
+
+	// These are independent of each other, and only change to true. Other goroutines read them.
+	isPlain      atomic.Bool
+	isServerFull atomic.Bool
+	isOver       atomic.Bool
+}
+
+// HasTriedLogin reports whether the login is over. It may have failed.
+func (c *Conn) HasTriedLogin() bool { return c.login.isOver.Load() }
+
+// IsPlain reports whether nats.go has logged in without TLS and without a WebSocket.
+func (c *Conn) IsPlain() bool { return c.login.isPlain.Load() }
+
+// IsServerFull reports whether HasLimitError was true during the login.
+func (c *Conn) IsServerFull() bool { return c.login.isServerFull.Load() }
+
+// HasLimitError reports whether data of a login has an -ERR for a connection limit. A full
+// nats-server sends it before the TLS handshake, and nats.go then reports only that the handshake
+// has failed.
+func HasLimitError(data []byte) bool {
+	_, text, found := bytes.Cut(data, []byte("-ERR "))
+	return found && liveness.IsConnectionLimit(errors.New(string(text)))
+}
+
+func (c *Conn) observeLoginRead(data []byte) {
+	if !c.login.hasLine {
+		c.observeFirstLine(data)
+	}
+	if HasLimitError(data) {
+		c.login.isServerFull.Store(true)
+	}
+}
+
+// observeFirstLine parses the INFO. With TLSHandshakeFirst or a WebSocket, the first line is no
+// INFO: the host then gets the facts from nats.go, except for the server's port.
+func (c *Conn) observeFirstLine(data []byte) {
+	l := &c.login
+	l.firstLine = append(l.firstLine, data...)
+	mayBeInfo := len(l.firstLine) <= search.MaxInfo && bytes.HasPrefix(l.firstLine, []byte("I"))
+	if mayBeInfo && !bytes.Contains(data, []byte("\n")) {
+		return
+	}
+	l.info, _ = search.ParseInfo(l.firstLine) // nats.go reports an INFO that is not valid
+	l.firstLine = nil
+	l.hasLine = true
+	c.AddPathInfo(l.info)
+	c.Identify(l.info.ID, l.info.Cluster)
+}
+
+func (l *login) observeWrite(data []byte) {
+	l.lastWrite = time.Now()
+	if bytes.HasPrefix(data, []byte("CONNECT ")) { // TLS or a WebSocket would encode this text
+		l.isPlain.Store(true)
+	}
+}
+
+// SetDeadline is called by nats.go before the login, to limit its time. After the login, nats.go
+// calls it with the zero time.
+func (c *Conn) SetDeadline(t time.Time) error {
+	if t.IsZero() && !c.HasTriedLogin() {
+		// The PING that ends the login is the only one that never waits for messages.
+		if sent := c.login.lastWrite; !sent.IsZero() {
+			c.peer.addPong(sent, time.Now())
+		}
+		c.login.isOver.Store(true)
+	}
+	return c.Conn.SetDeadline(t)
+}

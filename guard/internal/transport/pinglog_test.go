@@ -1,0 +1,43 @@
+package transport
+
+import (
+	"testing"
+	"time"
+
+	"vigil/internal/client/liveness"
+)
+
+// A blocked write holds a lock. nats.go's reader needs it to pass on a PONG, and the next PING needs it to be
+// written. Then the next PING is the one that the server has not answered, not the
+// earlier one.
+func TestPongWaitsWithReader(t *testing.T) {
+	now := time.Now()
+	c := watched{newEndless()}
+	heard := c.Activity.LastHeard()
+	c.pings.unanswered = []*ping{{sent: heard.Add(time.Second), end: 1000}, {sent: heard.Add(2 * time.Second)}}
+	if f := c.Facts(now); f.OldestEnd != 1000 {
+		t.Errorf("nothing was read since the first PING, and the oldest that is unanswered ends at %d", f.OldestEnd)
+	}
+	c.pings.unanswered[0].sent = heard.Add(-time.Second)
+	if f := c.Facts(now); f.OldestEnd != liveness.NotWritten || !f.Oldest.Equal(heard.Add(2*time.Second)) {
+		t.Errorf("the reader is held: %+v", f)
+	}
+	c.in.isWaiting.Store(true)
+	if f := c.Facts(now); f.OldestEnd != 1000 {
+		t.Errorf("the reader reads, and the oldest that is unanswered ends at %d", f.OldestEnd)
+	}
+}
+
+// The guard copies nats.go's list of servers at the two PONGs after other data, and at every fourth one.
+func TestMayHaveNewServers(t *testing.T) {
+	c := newEndless()
+	for i, step := range []struct {
+		received int64
+		want     bool
+	}{{300, true}, {6, true}, {6, false}, {maxPingSize, true}, {maxPingSize, false}, {200, true}, {6, true}, {6, true}, {6, false}} {
+		c.Activity.Received.Add(step.received)
+		if got := c.pings.countPong(c.Activity.Received.Load()); got != step.want {
+			t.Errorf("PONG %d: %v", i, got)
+		}
+	}
+}

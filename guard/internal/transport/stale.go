@@ -1,0 +1,123 @@
+package transport
+
+import (
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
+)
+
+// staleness is the state of a transport while it is stale. Its fields are fixed.
+type staleness struct {
+	loss       *connection.Loss
+	writes     stalePolicy
+	aliveAgain chan struct{} // closed by MarkAlive
+}
+
+// stalePolicy selects what happens to writes while a transport is stale.
+type stalePolicy uint8
+
+const (
+	passWrites  stalePolicy = iota // this socket is their best chance
+	holdWrites                     // the next transport can send them
+	delayWrites                    // they go to the socket, and are probably lost
+)
+
+func (c *Conn) policyFor(loss *connection.Loss) stalePolicy {
+	switch {
+	case !c.client.mayReconnect():
+		return passWrites
+	case c.CanResend():
+		return holdWrites
+	case liveness.MayBePaused(loss):
+		return passWrites
+	}
+	return delayWrites
+}
+
+// StaleLoss returns nil unless c is stale, or was when it ended.
+func (c *Conn) StaleLoss() *connection.Loss {
+	if s := c.stale.Load(); s != nil {
+		return s.loss
+	}
+	return nil
+}
+
+// awaitRecovery makes the transport stale. It returns true when it works again, and false when it
+// has ended.
+func (c *Conn) awaitRecovery(w *liveness.Watcher, loss *connection.Loss) (isAlive bool) {
+	r := recovery{conn: c, loss: loss, hasSentPing: c.pings.hasSentInSilence(c.Activity)}
+	s := c.markStale(loss)
+	r.holds = s.writes == holdWrites
+	hasRecovered := w.AwaitRecovery(loss, c.Done(), r.poll)
+	if hasRecovered {
+		c.host.OnAlive(c)
+	}
+	return c.StaleLoss() == nil
+}
+
+func (c *Conn) markStale(loss *connection.Loss) *staleness {
+	c.completeLoss(loss)
+	c.Activity.MarkStale(loss) // before startHolding frees the reader
+	s := &staleness{loss: loss, writes: c.policyFor(loss), aliveAgain: make(chan struct{})}
+	c.stale.Store(s)
+	if s.writes == holdWrites {
+		c.startHolding()
+	}
+	c.host.OnStale(c, loss)
+	return s
+}
+
+// MarkAlive ends the stale state, and sends the held data.
+func (c *Conn) MarkAlive() {
+	s := c.stale.Swap(nil)
+	close(s.aliveAgain)
+	// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
+	go c.release(time.Time{})
+}
+
+// awaitEndOfStale waits until the transport is alive again or has ended. It returns false after
+// timeout.
+func (c *Conn) awaitEndOfStale(s *staleness, timeout time.Duration) (isOver bool) {
+	select {
+	case <-s.aliveAgain:
+	case <-c.Done():
+	case <-time.After(timeout):
+		return false
+	}
+	return true
+}
+
+// recovery is the state of awaitRecovery.
+type recovery struct {
+	conn        *Conn
+	loss        *connection.Loss
+	hasSentPing bool // the server has a PING to answer
+	holds       bool // writes must stay held
+}
+
+// poll is called every liveness.PollInterval.
+func (r *recovery) poll(tcp connection.TCPEvidence) {
+	c := r.conn
+	c.host.OnStillStale()
+	if c.client.IsClosed() { // Close sends the held data
+		return
+	}
+	hasTakenAll := tcp.Acked > r.loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
+	if r.holds && !r.hasSentPing && hasTakenAll {
+		// The server reads again, but has nothing to answer: the PING waited for a blocked write,
+		// and is held.
+		r.holds = false
+		// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
+		go c.release(time.Time{})
+	}
+	if r.holds {
+		c.startHolding() // again, because nats.go may have replaced the deadline
+	}
+	// nats.go's own timeouts end a drain, unless a write holds its lock.
+	blocksDrain := c.client.IsDraining() && c.out.isBusy.Load()
+	if blocksDrain && time.Since(r.loss.At) > lines.MaxSearch {
+		c.End(r.loss)
+	}
+}

@@ -1,0 +1,137 @@
+package transport
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+)
+
+// slowWrite is how long a write may delay a PING before the link counts as slow. On a fast link,
+// writes end much sooner, even if the server is busy.
+const slowWrite = 200 * time.Millisecond
+
+// detection is the state of the watcher.
+type detection struct {
+	watcher    atomic.Pointer[liveness.Watcher] // nil before Watch
+	isSlowLink bool                             // owned by the watcher
+
+	mu sync.Mutex
+
+	// The results of the last check, for Describe. Guarded by mu.
+	promise  heartbeat.Promise
+	evidence heartbeat.Evidence
+}
+
+// Watch starts the detection, after nats.go has logged in. Further calls do nothing.
+func (c *Conn) Watch() {
+	w := &liveness.Watcher{
+		Conn:      watched{c},
+		Transport: c.Conn,
+		Activity:  c.Activity,
+		Heartbeat: c.client.cfg.Heartbeat,
+		Bound:     c.client.cfg.Heartbeat.Bound(),
+		Align:     true,
+	}
+	isFirst := c.detection.watcher.CompareAndSwap(nil, w)
+	if !isFirst {
+		return
+	}
+	// Owned by the transport. Ends with it.
+	go c.runWatcher(w)
+	c.SendPing() // its PONG confirms all subscriptions
+}
+
+// IsWatched reports whether Watch was called.
+func (c *Conn) IsWatched() bool { return c.detection.watcher.Load() != nil }
+
+func (c *Conn) runWatcher(w *liveness.Watcher) {
+	for {
+		loss := w.Run(c.Done())
+		if loss == nil {
+			return
+		}
+		mayHaveQueuedMessages := loss.Cause.Stale() && c.host.IsInUse(c)
+		if !mayHaveQueuedMessages {
+			c.End(loss)
+			return
+		}
+		isAlive := c.awaitRecovery(w, loss)
+		if !isAlive {
+			return
+		}
+	}
+}
+
+// postponeCheck is called after a PONG on an idle transport. If no other PING is unanswered, the
+// watcher has nothing to do until the next one is due. The lock keeps a new PING from coming
+// between.
+func (c *Conn) postponeCheck() {
+	c.pings.mu.Lock()
+	defer c.pings.mu.Unlock()
+	if len(c.pings.unanswered) > 0 {
+		return
+	}
+	d := &c.detection
+	isPostponed := d.watcher.Load().Postpone()
+	if isPostponed { // the status must not show the unanswered PING of the last check
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.evidence = heartbeat.Evidence{LastHeard: c.Activity.LastHeard()}
+	}
+}
+
+// watched is a transport as a liveness.Conn.
+type watched struct{ *Conn }
+
+func (c watched) Detector() heartbeat.Detector {
+	return c.client.newDetector(c.address, c.Activity.LastHeard())
+}
+
+func (c watched) Facts(time.Time) liveness.Facts {
+	isReading := c.in.isWaiting.Load()
+	// nats.go's reader may have read a PONG, but cannot handle it while a blocked write holds the
+	// lock. So unless the reader waits for data, any byte after a PING counts as its answer.
+	var excusedUntil time.Time
+	if !isReading {
+		excusedUntil = c.Activity.LastHeard()
+	}
+	return liveness.Facts{
+		Reading:   isReading,
+		Writing:   c.out.isBusy.Load(),
+		Suspended: liveness.Suspended(),
+		Pings:     c.pings.takeFacts(c.Activity, excusedUntil),
+	}
+}
+
+func (c watched) Apply(d liveness.Decision, now time.Time) {
+	c.detection.mu.Lock()
+	c.detection.promise = d.Promise
+	c.detection.evidence = d.Evidence
+	c.detection.mu.Unlock()
+	c.adaptToSlowLink(now)
+	if d.Ping {
+		c.SendPing()
+	}
+	c.host.OnState(c.Conn, d.State, now)
+	for _, e := range d.Events {
+		e.Server = c.Server().Name
+		c.host.Emit(e)
+	}
+}
+
+// adaptToSlowLink limits the send buffer once a write has delayed a PING. Without a limit, a PING
+// could wait in the kernel after megabytes of data. A fast link needs no limit, and a small buffer
+// costs CPU time.
+func (c *Conn) adaptToSlowLink(now time.Time) {
+	if c.detection.isSlowLink || !c.out.isBusy.Load() {
+		return
+	}
+	since := c.pings.summary().unwrittenSince
+	if !since.IsZero() && now.Sub(since) > slowWrite {
+		c.detection.isSlowLink = true
+		liveness.LimitSendBuffer(c.Conn, c.Activity)
+	}
+}

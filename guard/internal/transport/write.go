@@ -1,0 +1,189 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// writeChunk is the maximum size of one write on systems without TCP_INFO. There, only finished
+// writes show that the server is alive. At 1 Mbit/s, a chunk takes an eighth of a second.
+const writeChunk = 16 << 10
+
+// writer is the state of Write.
+type writer struct {
+	isBusy   atomic.Bool  // a Write is in progress
+	bytes    atomic.Int64 // that nats.go has written, including held ones
+	deadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 means none
+	mode     atomicState[writeMode]
+	buffer   atomicState[bufferState]
+
+	published published  // messages that the socket has accepted
+	held      heldWrites // data that it has not accepted
+
+	// previous is an earlier transport whose messages must still be sent, or nil. nats.go's lock
+	// guards it.
+	previous *Conn
+}
+
+// writeMode selects where Write puts its data.
+//
+//	direct ─► holding ◄─► released ─► direct
+type writeMode uint32
+
+const (
+	direct   writeMode = iota // into the socket
+	holding                   // into held; a deadline in the past interrupts a blocked write
+	released                  // into the socket, but one timeout may still be that interruption
+)
+
+func (w *writer) isHolding() bool { return w.mode.load() == holding }
+
+// takeInterruption is called after a timeout. It reports whether startHolding may have caused it,
+// and not nats.go.
+func (w *writer) takeInterruption() bool {
+	mode := w.mode.load()
+	w.mode.change(released, direct)
+	return mode != direct
+}
+
+func (w *writer) untilDeadline() time.Duration {
+	if deadline := w.deadline.Load(); deadline != 0 {
+		return time.Until(time.Unix(0, deadline))
+	}
+	return math.MaxInt64
+}
+
+func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
+
+// errCutWrite replaces the error of a timeout after which the transport cannot be used. Unlike a
+// timeout, it ends the transport.
+func errCutWrite(written, total int) error {
+	return fmt.Errorf("write timeout after %d of %d bytes", written, total)
+}
+
+// SetWriteDeadline is called by nats.go before and after each write, for nats.FlusherTimeout.
+func (c *Conn) SetWriteDeadline(t time.Time) error {
+	if t.IsZero() {
+		c.out.deadline.Store(0)
+	} else {
+		c.out.deadline.Store(t.UnixNano())
+	}
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// Write is called by nats.go, TLS or the WebSocket.
+func (c *Conn) Write(b []byte) (int, error) {
+	if !c.HasTriedLogin() {
+		c.login.observeWrite(b)
+	}
+	c.out.isBusy.Store(true)
+	defer c.out.isBusy.Store(false)
+	if c.mustResendBefore(b) {
+		if err := c.resend(); err != nil {
+			return c.finishWrite(b, 0, err)
+		}
+	}
+	c.out.bytes.Add(int64(len(b)))
+	return c.writeOrHold(b)
+}
+
+// writeOrHold is a loop, because the transport can become stale or alive in the middle of a write.
+func (c *Conn) writeOrHold(b []byte) (written int, err error) {
+	for {
+		mustHold := len(b) > 0 && c.out.isHolding()
+		if mustHold && written == 0 { // the rest of a cut write is held even above the limit
+			if err := c.awaitHeldSpace(); err != nil {
+				c.out.bytes.Add(-int64(len(b)))
+				return 0, err
+			}
+		}
+		if mustHold {
+			isHeld := c.hold(b, written)
+			if isHeld {
+				return len(b), nil
+			}
+		}
+		n, err := c.writeSocket(b[written:])
+		written += n
+		if isTimeout(err) {
+			wasInterrupted := c.out.takeInterruption()
+			if wasInterrupted {
+				continue
+			}
+			if written > 0 && c.HasTriedLogin() { // the server has only a part of an operation
+				err = errCutWrite(written, len(b))
+			}
+		}
+		if err == nil && written > 0 {
+			c.delayIfStale()
+		}
+		return c.finishWrite(b, written, err)
+	}
+}
+
+// writeSocket writes b to the socket, and records its messages.
+func (c *Conn) writeSocket(b []byte) (written int, err error) {
+	if !c.IsPlain() {
+		return c.writeChunks(b)
+	}
+	c.out.published.writing.Lock()
+	defer c.out.published.writing.Unlock()
+	offset := c.Activity.Sent.Load()
+	written, err = c.writeChunks(b)
+	c.out.published.addLocked(b, written, offset)
+	return written, err
+}
+
+// writeChunks writes b in chunks if the kernel has no TCP_INFO.
+func (c *Conn) writeChunks(b []byte) (written int, err error) {
+	if c.Activity.KnowsTCP() {
+		return c.Socket.Write(b)
+	}
+	for chunk := range slices.Chunk(b, writeChunk) {
+		n, err := c.Socket.Write(chunk)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// finishWrite returns the result of Write, and ends the transport if err is an error of the socket.
+func (c *Conn) finishWrite(b []byte, written int, err error) (int, error) {
+	err = c.endOnError(err)
+	if err != nil && c.HasEnded() {
+		isAccepted := c.acceptAfterEnd(b, written)
+		if isAccepted {
+			return len(b), nil
+		}
+	}
+	if err != nil && written > 0 {
+		c.out.buffer.change(bufferUnsent, bufferPartlySent)
+	} else {
+		c.out.buffer.change(bufferPartlySent, bufferUnsent)
+	}
+	return written, err
+}
+
+// acceptAfterEnd lets a write succeed although the transport has ended, as a socket does for a
+// while after its server has disappeared. The rest of the data is then held for the next transport,
+// or counts as unconfirmed.
+func (c *Conn) acceptAfterEnd(b []byte, written int) (isAccepted bool) {
+	reconnects := c.HasTriedLogin() && c.client.WillReconnect()
+	switch {
+	case !reconnects:
+		return c.end.isDraining
+	case !c.IsPlain():
+		return true
+	case c.isHeldFull():
+		return false
+	}
+	c.out.held.add(b, written)
+	return true
+}

@@ -1,0 +1,137 @@
+package twolines
+
+import (
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/guard/internal/natsprivate"
+	"vigil/guard/internal/transport"
+	"vigil/internal/client/lines"
+	"vigil/internal/client/merge"
+)
+
+// replyWait is how long an extra connection that is not needed any more stays open for replies.
+// Later replies use the program's connection, where allow_responses may not permit them.
+const replyWait = 5 * time.Second
+
+// Extra is a connection to a second server. The host sets its exported fields, which are then
+// fixed.
+type Extra struct {
+	Server    lines.Server
+	Name      string // of the server, for events
+	Conn      *nats.Conn
+	Transport *transport.Conn
+	Cut       func() // closes the socket
+
+	// Set by Adopt.
+	replies *natsprivate.ReplyRoute
+	dropped chan struct{} // closed when it is not needed for messages any more
+
+	isOutdated bool // the program's transport has ended since Adopt; guarded by Merger.mu
+}
+
+// HasFailed reports whether x is stale or has ended. It does not wait.
+func (x *Extra) HasFailed() bool {
+	return x.Transport.HasEnded() || x.Transport.StaleLoss() != nil
+}
+
+// Close sends the buffered replies, if that takes less than a second. After Adopt, the merger calls
+// it.
+func (x *Extra) Close() {
+	timeout := time.AfterFunc(time.Second, x.Cut)
+	x.Conn.Close()
+	timeout.Stop()
+	x.Cut()
+}
+
+// Adopt makes x the extra connection. It does not wait.
+func (m *Merger) Adopt(x *Extra) {
+	x.replies = natsprivate.NewReplyRoute(x.Conn)
+	x.dropped = make(chan struct{})
+	m.post(func() {
+		m.extra = x
+		m.open[x] = struct{}{}
+		m.adopted.Add(1)
+		// Owned by the merger. Ends at most replyWait and a second after DropExtra, or with the
+		// program's connection.
+		go m.closeAfterUse(x)
+	})
+}
+
+func (m *Merger) closeAfterUse(x *Extra) {
+	x.awaitEnd(m.host.Done())
+	x.replies.Use(m.nc)
+	x.Close()
+	m.do(func() { delete(m.open, x) })
+}
+
+// awaitEnd waits until x has ended, or is needed neither for messages nor for replies.
+func (x *Extra) awaitEnd(closed <-chan struct{}) {
+	select {
+	case <-x.dropped:
+	case <-x.Transport.Done():
+		return
+	case <-closed:
+		return
+	}
+	end := time.Now().Add(replyWait)
+	for x.replies.HasRequests() && !x.HasFailed() && time.Now().Before(end) {
+		select {
+		case <-time.After(merge.Overlap): // no channel shows that it has become stale
+		case <-x.Transport.Done():
+		case <-closed:
+			return
+		}
+	}
+}
+
+// DropExtra makes the program's connection the only line of all subscriptions. It does not wait.
+func (m *Merger) DropExtra() { m.post(m.dropExtraLocked) }
+
+func (m *Merger) dropExtraLocked() {
+	x := m.extra
+	if x == nil {
+		return
+	}
+	if x.HasFailed() {
+		x.replies.Use(m.nc)
+	}
+	m.subs.WakeAll()
+	m.catchUpLocked()
+	m.subs.DropSpare(time.Now())
+	for _, s := range m.subs.All() {
+		s.Host.unsubscribeExtraLocked()
+	}
+	m.extra = nil
+	close(x.dropped)
+}
+
+// Yield closes all extra connections at once, because the program's connection needs their place at
+// the servers.
+func (m *Merger) Yield() {
+	m.do(func() {
+		m.dropExtraLocked()
+		for x := range m.open {
+			x.replies.Use(m.nc)
+			x.Cut()
+		}
+		clear(m.open)
+	})
+}
+
+// routeRepliesLocked selects the connection for replies. A line is in doubt if it is late with a
+// PONG.
+func (m *Merger) routeRepliesLocked(inDoubt [2]bool) {
+	x := m.extra
+	if x == nil {
+		return
+	}
+	x.replies.SetPreferred(inDoubt[merge.Own] || x.isOutdated)
+	isOwnBetter := inDoubt[merge.Spare] && !inDoubt[merge.Own]
+	if x.HasFailed() || isOwnBetter {
+		x.replies.Use(m.nc)
+	} else {
+		x.replies.Use(x.Conn)
+	}
+}

@@ -1,0 +1,55 @@
+package search
+
+//vigil:pure
+
+import (
+	"slices"
+	"time"
+)
+
+// refusalMemory is how long a refusal counts although its address does not answer. A load balancer may pass every second
+// connection to a dead server. The time covers a round with ten silent addresses, and the backoff.
+const refusalMemory = 30 * time.Second
+
+// refusals remembers the servers that answer, but accept no login.
+type refusals struct {
+	list       []refusal // at most one for each address, the latest last
+	answeredAt time.Time // when a server last sent data in a login, which may still hang
+}
+
+type refusal struct {
+	target Target
+	err    error
+	at     time.Time
+}
+
+// addFailure records the end of an attempt.
+func (r *refusals) addFailure(t Target, f Failure, now time.Time) {
+	switch f.Outcome {
+	case Rejected, NoRoom:
+		r.forget(t, now)
+		r.list = append(r.list, refusal{target: t, err: f.Err, at: now})
+	case Unsuitable: // behind a load balancer, another server at this address may still refuse
+	default:
+		r.forget(t, now.Add(-refusalMemory))
+	}
+}
+
+// forget removes the refusal of t, unless it is later than until.
+func (r *refusals) forget(t Target, until time.Time) {
+	r.list = slices.DeleteFunc(r.list, func(old refusal) bool {
+		return old.target.Address == t.Address && !old.at.After(until)
+	})
+}
+
+// latest returns the zero refusal if there is none.
+func (r *refusals) latest() refusal {
+	if len(r.list) == 0 {
+		return refusal{}
+	}
+	return r.list[len(r.list)-1]
+}
+
+func (r *refusals) isRefused(now time.Time) bool {
+	return len(r.list) > 0 || now.Sub(r.answeredAt) < refusalMemory
+}
