@@ -10,23 +10,29 @@ import (
 	"vigil/internal/moment"
 )
 
-// compareCost is the pause after a comparison for each subscription that was awake. So comparisons take a small part of
-// the time, however many subscriptions there are.
+// compareCost is the pause after a comparison for each subscription that was awake. So comparisons
+// take a small part of the time, however many subscriptions there are.
 const compareCost = 20 * time.Microsecond
+
+// minPingInterval limits the PINGs for a decision that still waits after the PONG that it needed.
+const minPingInterval = merge.Overlap / 4
 
 // merges describes the last comparison.
 type merges struct {
-	round        merge.Round
-	began, ended time.Time
-	answered     [2]time.Time // Line.Answered when it began
-	isRunning    bool
-	isOutdated   bool // a line has begun or ended since it began
-	isAwake      bool // later comparisons may have another result, even without news
-	summary      merge.Summary
+	round      merge.Round
+	began      time.Time
+	ended      time.Time
+	answered   [2]time.Time // Line.Answered when it began
+	isRunning  bool
+	isOutdated bool // a line has begun or ended since it began
+	isAwake    bool // later comparisons may have another result, even without news
+	summary    merge.Summary
 }
 
 func (c *merges) record(e Event, now time.Time) {
-	c.ended, c.isRunning, c.isAwake = now, false, e.Summary.Awake > 0 || e.IsWaiting
+	c.ended = now
+	c.isRunning = false
+	c.isAwake = e.Summary.Awake > 0 || e.IsWaiting
 	if !c.isOutdated {
 		c.summary = e.Summary
 	}
@@ -42,9 +48,9 @@ func (m *Machine) works(side merge.Side) bool {
 	return m.spare.isOpen()
 }
 
-// isLate reports whether a line is late with a PONG.
-func (m *Machine) isLate(side merge.Side) bool {
-	isLate := m.isDue(m.facts.Lines[side].Doubt.At(liveness.DoubtWithSecond))
+// lateOrWake reports whether a line is late with a PONG.
+func (m *Machine) lateOrWake(side merge.Side) bool {
+	isLate := m.dueOrWake(m.facts.Lines[side].Doubt.At(liveness.DoubtWithSecond))
 	if isLate {
 		m.wakeAt(m.now.Add(liveness.DoubtWithSecond)) // any byte ends the doubt
 	}
@@ -61,12 +67,14 @@ func (m *Machine) pongAt(side merge.Side) time.Time {
 
 // askEarly sends a PING if a main line is silent for unusually long, or if a decision needs a PONG.
 func (m *Machine) askEarly() {
+	hasAlwaysOnSpare := m.facts.HasAlways && m.spare.isOpen()
 	hasUseForDoubt := [...]bool{
-		merge.Own:   m.facts.HasOnDoubt || m.facts.HasAlways && m.spare.isOpen(),
+		merge.Own:   m.facts.HasOnDoubt || hasAlwaysOnSpare,
 		merge.Spare: m.merges.summary.IsSpareMain && m.works(merge.Own),
 	}
 	for _, side := range sides {
-		l, pongAt := &m.facts.Lines[side], m.pongAt(side)
+		l := &m.facts.Lines[side]
+		pongAt := m.pongAt(side)
 		if !m.works(side) || !l.Doubt.Asked.IsZero() {
 			continue
 		}
@@ -74,7 +82,8 @@ func (m *Machine) askEarly() {
 		if hasUseForDoubt[side] {
 			silentAt = l.Doubt.PingAt()
 		}
-		needsPong := m.isDue(pongAt) && (l.Answered.Before(pongAt) || m.now.Sub(l.Answered) >= merge.Overlap/4)
+		isLastPongOld := l.Answered.Before(pongAt) || m.now.Sub(l.Answered) >= minPingInterval
+		needsPong := m.dueOrWake(pongAt) && isLastPongOld
 		switch {
 		case needsPong, moment.IsDue(silentAt, m.now):
 			l.Doubt.Asked = m.now
@@ -90,11 +99,12 @@ func (m *Machine) askEarly() {
 func (m *Machine) compare(scope merge.Scope) {
 	r := merge.Round{Scope: scope, HasSpare: m.spare.isOpen() && !m.spare.hasOldLogin}
 	if m.spare.isOpen() {
-		r.InDoubt[merge.Own] = !m.works(merge.Own) || m.isLate(merge.Own)
-		r.InDoubt[merge.Spare] = !m.cfg.Adopts && m.isLate(merge.Spare) // otherwise it is never a main line
+		r.InDoubt[merge.Own] = !m.works(merge.Own) || m.lateOrWake(merge.Own)
+		// If the host adopts, the spare is never a main line.
+		r.InDoubt[merge.Spare] = !m.cfg.Adopts && m.lateOrWake(merge.Spare)
 	}
 	r.IsOwnLost = !m.cfg.Adopts && scope != merge.NoScope && !m.works(merge.Own)
-	if !m.merges.isRunning && m.isDue(m.compareAt(r)) {
+	if !m.merges.isRunning && m.dueOrWake(m.compareAt(r)) {
 		m.startComparison(r)
 	}
 }
@@ -102,15 +112,20 @@ func (m *Machine) compare(scope merge.Scope) {
 // compareAt returns when the next comparison is due, or the zero time.
 func (m *Machine) compareAt(r merge.Round) time.Time {
 	c := &m.merges
-	soon := c.ended.Add(min(max(liveness.PollInterval, time.Duration(c.summary.Awake)*compareCost), merge.Overlap))
+	// The pause grows with the work. Its limit is the interval of the regular comparisons.
+	pause := max(liveness.PollInterval, time.Duration(c.summary.Awake)*compareCost)
+	soon := c.ended.Add(min(pause, merge.Overlap))
+	needsNewResult := c.isOutdated && r != merge.Round{}
+	awaitsSpare := r.Scope != merge.NoScope && !r.HasSpare
 	switch {
-	case r != c.round, m.facts.IsFull, c.isOutdated && r != merge.Round{}:
+	case r != c.round, m.facts.IsFull, needsNewResult:
 		return m.now
 	case m.facts.HasNews, m.hasAwaitedPong(merge.Own), m.hasAwaitedPong(merge.Spare):
 		return soon
-	case c.isAwake, r.Scope == merge.LeaveScope, r.Scope != merge.NoScope && !r.HasSpare:
+	case c.isAwake, r.Scope == merge.LeaveScope, awaitsSpare:
 		at := moment.First(c.summary.DueAt, c.began.Add(merge.Overlap))
-		if forcedAt := m.spare.move.since.Add(settleTime); forcedAt.After(c.ended) {
+		forcedAt := m.spare.move.since.Add(settleTime) // only a comparison can force the move
+		if forcedAt.After(c.ended) {
 			at = moment.Min(at, forcedAt)
 		}
 		return moment.Max(soon, at)
@@ -119,12 +134,16 @@ func (m *Machine) compareAt(r merge.Round) time.Time {
 }
 
 func (m *Machine) hasAwaitedPong(side merge.Side) bool {
-	return m.works(side) && m.facts.Lines[side].Answered.After(m.merges.answered[side]) && moment.IsDue(m.pongAt(side), m.now)
+	hasNewPong := m.facts.Lines[side].Answered.After(m.merges.answered[side])
+	return m.works(side) && hasNewPong && moment.IsDue(m.pongAt(side), m.now)
 }
 
 func (m *Machine) startComparison(r merge.Round) {
 	c := &m.merges
-	c.round, c.began, c.isRunning, c.isOutdated = r, m.now, true, false
+	c.round = r
+	c.began = m.now
+	c.isRunning = true
+	c.isOutdated = false
 	for _, side := range sides {
 		c.answered[side] = m.facts.Lines[side].Answered
 	}

@@ -1,35 +1,40 @@
-// Package lines decides which connections a host keeps. A host is one of Vigil's clients, a guarded connection of nats.go,
-// or a session of the proxy. The package does no I/O and reads no clock. Each host has a driver, which passes events to a
-// Machine and carries out its actions. Messages never pass through the machine: see merge.Set.
+// Package lines decides which connections a host keeps. A host is one of Vigil's clients, a guarded
+// connection of nats.go, or a session of the proxy. The package does no I/O and reads no clock.
+// Each host has a driver, which passes events to a Machine and carries out its actions. Messages
+// never pass through the machine: see merge.Set.
 //
 // # Words
 //
 //	own line     The connection on which the program publishes.
-//	spare line   A connection to another server. It may have some of the subscriptions: its merge.Scope.
+//	spare line   A connection to another server. It has the subscriptions of its merge.Scope.
 //	probe        An answer of a server, for a host whose client library must dial by itself.
 //	adopt        To make the spare line the own line.
 //
 // # Rules
 //
-// Step records the event, and then applies the same rules in the same order. So there is no table of states and events.
+// Step records the event, and then applies the same rules in the same order. So there is no table
+// of states and events.
 //
 //  1. Close a spare line that is useless (spare.go).
 //  2. After a comparison, choose between the lines (move.go).
 //  3. Search for a spare line or a probe, and choose the scope (spare.go).
 //  4. Send PINGs, and compare the lines (compare.go).
-//  5. Close or leave the own line, or replace it (own.go). Before that, try a silent server again (recheck.go).
-//     outage.go has the deaf window, and silent.go the servers whose routes may lag.
+//  5. Close or leave the own line, or replace it (own.go). Before that, try a silent server again
+//     (recheck.go). outage.go has the deaf window, and silent.go the servers whose routes may lag.
+//
+// A function whose name ends with OrWake also asks for a Tick at the time when its result changes.
+// So its place in a condition matters: call it only where the result is needed.
 //
 // These states of the own line follow from the rules:
 //
-//	state                        the spare line covers     ends with
-//	alive                        Always                    a late PONG, or a reason to move
-//	in doubt, and 2 s longer     also OnDoubt              a PONG, or Stale
-//	stale                        the same                  Alive; or CloseOwn when a better line works
-//	moving: lame duck mode,      all                       Leave, when the lines are in step, or after 2 s
+//	state                      the spare covers   ends with
+//	alive                      Always             a late PONG, or a reason to move
+//	in doubt, and 2 s longer   also OnDoubt       a PONG, or Stale
+//	stale                      the same           Alive; or CloseOwn when a better line works
+//	moving: lame duck mode,    all                Leave, when the lines are in step, or after 2 s
 //	  behind, cut off
-//	leaving                      all                       the last PONG, or no progress
-//	absent                                                 Promote, or the client library's next connection
+//	leaving                    all                the last PONG, or no progress
+//	absent                                        Promote, or the client library's next connection
 //
 // A host that adopts misses nothing in a move:
 //
@@ -37,8 +42,9 @@
 //	                              │ overlap │       │ in step     │                    │
 //	spare line   ── SUB, PING ── PONG (holds) ─────PING ──────── PONG ─────────────────┴─ (delivers)
 //
-// A message for a queue group goes to only one member, so both lines deliver it at once. Such a message can get lost:
-// nats-server may drop it if it arrives from another server for a member that has just left.
+// A message for a queue group goes to only one member, so both lines deliver it at once. Such a
+// message can get lost: nats-server may drop it if it arrives from another server for a member that
+// has just left.
 package lines
 
 //vigil:pure

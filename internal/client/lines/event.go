@@ -26,7 +26,8 @@ const (
 	Rechecked                  // a server has answered a Recheck
 )
 
-// Event is the input of a Step. The driver must not pass events of a connection or a search that has ended.
+// Event is the input of a Step. The driver must not pass events of a connection or a search that
+// has ended.
 type Event struct {
 	Kind  EventKind
 	Facts Facts // with every event, so that no decision uses old ones
@@ -36,8 +37,9 @@ type Event struct {
 	Gap      merge.Gap        // Opened or Ended after Promote: the result of merge.Set.Promote
 	At       time.Time        // Opened, Found: when the server answered
 
-	Server      Server    // Found, for a probe; Rechecked
-	CutOffSince time.Time // Found, without a Search: only this server reaches JetStream, so the host must move there
+	Server Server // Found, for a probe; Rechecked
+	// Found, without a Search: only this server reaches JetStream, so the host must move there.
+	CutOffSince time.Time
 
 	Summary   merge.Summary // Compared
 	IsWaiting bool          // Compared: as merge.Protection.IsWaiting
@@ -48,9 +50,11 @@ type Facts struct {
 	Lines [2]Line // by merge.Side; ignored for a line that does not exist
 
 	// The host has such subscriptions, and may have a second server for them.
-	HasAlways, HasOnDoubt bool
-	// Since the last comparison began, a subscription has changed or woken, or the held messages have passed their limit.
-	HasNews, IsFull bool
+	HasAlways  bool
+	HasOnDoubt bool
+	// Since the last comparison began:
+	HasNews bool // a subscription has changed or woken
+	IsFull  bool // the held messages have passed their limit
 	// Published messages wait until the move ends, or the spare line does.
 	IsPublishingPaused bool
 
@@ -59,7 +63,7 @@ type Facts struct {
 	IsRecovering bool          // data has arrived, so that Alive is about to follow
 	PausedWait   time.Duration // as liveness.Replacement.MaxPause
 	RecheckWait  time.Duration // how long a Recheck may take; 0 if the host cannot make one
-	IsRefused    bool          // servers answer, but no login works: the host might never get another connection
+	IsRefused    bool          // servers answer, but no login works: a new connection may fail
 	IsEnding     bool          // the host would not connect again
 
 	// While the host is leaving the own line.
@@ -82,8 +86,8 @@ type Server struct {
 	InLameDuck bool
 }
 
-// IsPeerOf reports whether s and other are different servers of one cluster. Only such servers have the same messages.
-// The address does not show that: a load balancer has one for all servers.
+// IsPeerOf reports whether s and other are different servers of one cluster. Only such servers have
+// the same messages. The address does not show that: a load balancer has one for all servers.
 func (s Server) IsPeerOf(other Server) bool {
 	return s.Cluster != "" && s.Cluster == other.Cluster && s.ID != other.ID
 }
@@ -93,31 +97,33 @@ func (s Server) CanReplace(own Server, isStale bool) bool {
 	if own.InLameDuck {
 		return !s.InLameDuck && s.ServerID != own.ServerID
 	}
-	return isStale || !s.InLameDuck && s.IsPeerOf(own)
+	isLastingPeer := !s.InLameDuck && s.IsPeerOf(own)
+	return isStale || isLastingPeer
 }
 
 // ActionKind is what a driver must do.
 type ActionKind uint8
 
 const (
-	// Search begins a search with Request, and ends with Found. Without a StopSearch since the last one, it continues
-	// that one, whose result was of no use.
+	// Search begins a search with Request, and ends with Found. Without a StopSearch since the last
+	// one, it continues that one, whose result was of no use.
 	Search ActionKind = iota
 	StopSearch
 	Compare      // compare the lines with Round; ends with Compared
 	Ping         // send a PING on Side, and a Tick after its PONG
 	AwaitSilence // send a Tick at the time At, unless messages arrive on Side before
-	// Leave ends the own line with Loss, after its last messages. A host that adopts answers with Left. Unless IsForced
-	// is set, it may refuse because it has a subscription that the last comparison did not include.
+	// Leave ends the own line with Loss, after its last messages. A host that adopts answers with
+	// Left. Unless IsForced is set, it may refuse because it has a subscription that the last
+	// comparison did not include.
 	Leave
-	// Recheck dials the address of the own line, which is stale with Loss, and reads the INFO, until the time At. It ends with
-	// Rechecked, or with no event.
+	// Recheck dials the address of the own line, which is stale with Loss, and reads the INFO,
+	// until the time At. It ends with Rechecked, or with no event.
 	Recheck
 	CloseOwn   // close the own line with Loss; ends with Ended
 	CloseSpare // HasFailed is set if its server should be tried late
 	CloseProbe
-	// Promote makes the spare line the main line of its subscriptions. A host that adopts also makes it the own line, and
-	// answers with Opened or Ended.
+	// Promote makes the spare line the main line of its subscriptions. A host that adopts also
+	// makes it the own line, and answers with Opened or Ended.
 	Promote
 	ReportLost    // with Loss, and the beginning of Outage
 	ReportResumed // with Loss and Outage; the host adds its servers and subscriptions

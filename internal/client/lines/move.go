@@ -16,13 +16,16 @@ import (
 
 // The Err of a loss with connection.CauseNotDelivering.
 var (
-	errCutOff      = errors.New("it cannot reach JetStream, but another server can; a route of the cluster may be down")
+	errCutOff = errors.New("it cannot reach JetStream, but another server can; " +
+		"a route of the cluster may be down")
 	errTooManyHeld = errors.New("too many messages have arrived only from the second server")
 )
 
 // move is the change to the spare line, from a server that still answers. It ends with that line.
 type move struct {
-	behindSince time.Time // when the first message that the own server lacks was due; zero in lame duck mode
+	// behindSince is when the first message that the own server lacks was due. It is zero in lame
+	// duck mode.
+	behindSince time.Time
 	isCutOff    bool      // that server cannot reach JetStream
 	since       time.Time // since when the spare line covers all subscriptions
 	readyAt     time.Time // since when only a PONG of the spare line is missing, or zero
@@ -40,12 +43,15 @@ func (v move) loss() *connection.Loss {
 
 func (m *Machine) mustMove() bool {
 	hasRequestedLeave := !m.cfg.Adopts && m.own.leaveLoss != nil
-	return m.facts.Lines[merge.Own].Server.InLameDuck && !hasRequestedLeave || !m.spare.move.behindSince.IsZero()
+	mustLeaveLameDuck := m.facts.Lines[merge.Own].Server.InLameDuck && !hasRequestedLeave
+	isBehind := !m.spare.move.behindSince.IsZero()
+	return mustLeaveLameDuck || isBehind
 }
 
 // judge chooses between the two lines after a comparison.
 func (m *Machine) judge() {
-	sum, round := m.merges.summary, m.merges.round
+	sum := m.merges.summary
+	round := m.merges.round
 	switch {
 	case m.cfg.Adopts && m.own.state != open:
 	case sum.IsFull:
@@ -60,19 +66,22 @@ func (m *Machine) judge() {
 	case m.cfg.Adopts:
 		m.spare.move.behindSince = sum.BehindSince
 	case round.InDoubt == [2]bool{}:
-		m.leave(move{behindSince: m.now}.loss(), true)
+		m.forceLeave(move{behindSince: m.now}.loss())
 	}
 }
 
-// freeMemory ends one line, because the merges are past a limit. That is the own line only if it would end anyway.
+// freeMemory ends one line, because the merges are past a limit. That is the own line only if it
+// would end anyway.
 func (m *Machine) freeMemory() {
+	wouldEnd := m.isStale() || m.mustMove()
 	switch {
-	case m.cfg.Adopts && (m.isStale() || m.mustMove()):
-		m.closeOwn(cmp.Or(m.outage.loss, &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}))
+	case m.cfg.Adopts && wouldEnd:
+		tooManyHeld := &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}
+		m.closeOwn(cmp.Or(m.outage.loss, tooManyHeld))
 	case m.own.state == absent: // the spare is the only line that works
 		m.do(Action{Kind: Promote})
 	default:
-		m.closeSpare(true)
+		m.closeSpare(spareFailed)
 	}
 }
 
@@ -83,46 +92,67 @@ func (m *Machine) handOver() {
 	}
 	m.spare.handoverSince = moment.First(m.spare.handoverSince, m.now)
 	if !m.merges.summary.NeedsSpare || m.now.Sub(m.spare.handoverSince) >= settleTime {
-		m.closeSpare(false)
+		m.closeSpare(spareUnneeded)
 	}
 }
 
+// continueMove leaves the own line when the lines are in step, or after settleTime.
 func (m *Machine) continueMove() {
-	v, sum, own := &m.spare.move, m.merges.summary, m.facts.Lines[merge.Own]
+	v := &m.spare.move
+	sum := m.merges.summary
+	own := m.facts.Lines[merge.Own]
 	v.since = moment.First(v.since, m.merges.began)
-	canCompare, isForced := m.hasPeer() && !v.isCutOff, m.now.Sub(v.since) >= settleTime
+	canCompare := m.hasPeer() && !v.isCutOff
+	isForced := m.now.Sub(v.since) >= settleTime
 	if canCompare && sum.SecondLacks && m.awaitsRoutes() {
 		v.readyAt = time.Time{}
 		return
 	}
-	if canCompare && (sum.SecondLacks || sum.MustStay && !own.Server.InLameDuck) { // the own server is still the better one
-		m.closeSpare(true)
+	mustStay := sum.MustStay && !own.Server.InLameDuck
+	isOwnBetter := sum.SecondLacks || mustStay
+	if canCompare && isOwnBetter {
+		m.closeSpare(spareFailed)
 		return
 	}
-	lacksProof := canCompare && sum.Used > 0 && sum.Matched == 0 // the next message shows whether the server has them
-	// A server that is cut off would never get in step.
-	isInStep := sum.Incomplete == 0 || v.isCutOff && own.Answered.Sub(sum.LastSubscribed) >= merge.Overlap
-	if !isForced && (sum.Unconfirmed > 0 || lacksProof || !isInStep) {
+	// The next message shows whether the second server has the messages.
+	lacksProof := canCompare && sum.Used > 0 && sum.Matched == 0
+	// A server that is cut off would never get in step, so an overlap in time is enough.
+	hasCutOffOverlap := v.isCutOff && own.Answered.Sub(sum.LastSubscribed) >= merge.Overlap
+	isInStep := sum.Incomplete == 0 || hasCutOffOverlap
+	mustWait := sum.Unconfirmed > 0 || lacksProof || !isInStep
+	if mustWait && !isForced {
 		v.readyAt = time.Time{}
 		return
 	}
 	// The second server may have failed since its last PONG, and the own line still works.
 	v.readyAt = moment.First(v.readyAt, m.now)
-	if !m.facts.Lines[merge.Spare].Answered.Before(v.readyAt) {
-		m.leave(v.loss(), isForced)
+	switch {
+	case m.facts.Lines[merge.Spare].Answered.Before(v.readyAt):
+	case isForced:
+		m.forceLeave(v.loss())
+	default:
+		m.leave(v.loss())
 	}
 }
 
-func (m *Machine) leave(loss *connection.Loss, isForced bool) {
+// leave asks the host to leave the own line. The host may refuse if it has a new subscription.
+func (m *Machine) leave(loss *connection.Loss) {
 	m.own.leaveLoss = loss
-	m.do(Action{Kind: Leave, Loss: loss, IsForced: isForced})
+	m.do(Action{Kind: Leave, Loss: loss})
+}
+
+// forceLeave is like leave, but the host must not refuse.
+func (m *Machine) forceLeave(loss *connection.Loss) {
+	m.own.leaveLoss = loss
+	m.do(Action{Kind: Leave, Loss: loss, IsForced: true})
 }
 
 // leaving is the wait for the PONG after the UNSUBs.
 type leaving struct {
-	began, checkedAt time.Time
-	exchanged        int64 // Facts.Exchanged at checkedAt
-	hadAll           bool  // at its beginning, the spare line had all subscriptions in step
+	began     time.Time
+	checkedAt time.Time
+	exchanged int64 // Facts.Exchanged at checkedAt
+	hadAll    bool  // at its beginning, the spare line had all subscriptions in step
 }
 
 func (l *leaving) hasBegun() bool { return !l.began.IsZero() }
@@ -133,9 +163,13 @@ func (l *leaving) check(f Facts, timeout time.Duration, now time.Time) *connecti
 		return nil
 	}
 	isStuck := f.Exchanged == l.exchanged && !f.IsBusy
-	l.checkedAt, l.exchanged = now, f.Exchanged
-	if waited := now.Sub(l.began); isStuck || waited >= maxLeaving {
-		return &connection.Loss{Cause: connection.CauseTimeout, Err: fmt.Errorf("the client is leaving the server, which did not confirm UNSUB: no PONG for %s", humantime.Text(waited))}
+	l.checkedAt = now
+	l.exchanged = f.Exchanged
+	waited := now.Sub(l.began)
+	if isStuck || waited >= maxLeaving {
+		err := fmt.Errorf("the client is leaving the server, which did not confirm UNSUB: "+
+			"no PONG for %s", humantime.Text(waited))
+		return &connection.Loss{Cause: connection.CauseTimeout, Err: err}
 	}
 	return nil
 }

@@ -29,13 +29,16 @@ func (o *outage) recordSpare(sum merge.Summary, behindSince time.Time, hadAll bo
 	if !behindSince.IsZero() {
 		sum.BehindSince = behindSince
 	}
+	hasLeftInStep := o.hasLeft && hadAll
 	switch {
-	case o.hasLeft && hadAll:
-		sum.Missing, sum.Incomplete = 0, 0 // later subscriptions were never in effect on the own line
+	case hasLeftInStep: // later subscriptions were never in effect on the own line
+		sum.Missing = 0
+		sum.Incomplete = 0
 	case !o.hasLeft:
 		sum.Missing += sum.Groups // the old server may have had messages for them
 	}
-	o.spare, o.isCovering = sum, sum.Subscribed > 0 || o.hasLeft && hadAll
+	o.spare = sum
+	o.isCovering = sum.Subscribed > 0 || hasLeftInStep
 }
 
 // recordFailedSpare is called if the spare line ends before it is in use.
@@ -48,35 +51,49 @@ func (o *outage) recordFailedSpare(deafFrom time.Time, gap merge.Gap) {
 	o.from = moment.First(o.from, gap.From)
 }
 
-// end returns the outage, without the time that the spare line has covered. gap has the messages that it could not deliver.
+// end returns the outage, without the time that the spare line has covered. gap has the messages
+// that it could not deliver.
 func (o *outage) end(to time.Time, gap merge.Gap) liveness.Outage {
-	// The server itself may have lacked messages. Then all subscriptions did that were not on the spare line yet.
+	// The server itself may have lacked messages. Then all subscriptions did that were not on the
+	// spare line yet.
 	sum := o.spare
 	lackedSince := sum.BehindSince
 	if sum.Incomplete > 0 {
 		lackedSince = sum.OldestHeld
 	}
 	from, hasLacked := widen(o.from, lackedSince)
-	// A covered move keeps its empty window, although a count of equal messages can be off by the lag between the lines.
+	// A covered move keeps its empty window, although a count of equal messages can be off by the
+	// lag between the lines.
 	if o.hasLeft && !hasLacked && gap.Discarded == 0 {
 		gap = merge.Gap{}
 	}
-	result := liveness.Outage{Cause: o.loss.Cause, From: moment.First(from, gap.From), To: to, HasLeft: o.hasLeft}
+	result := liveness.Outage{
+		Cause:   o.loss.Cause,
+		From:    moment.First(from, gap.From),
+		To:      to,
+		HasLeft: o.hasLeft,
+	}
+	hasSubscribedLate := hasLacked && sum.LastSubscribed.After(lackedSince)
 	switch {
 	case !o.isCovering, sum.Missing > 0, !gap.To.IsZero():
-	case sum.Incomplete > 0 && o.hasLeft: // the lines had the time to get in step, so the spare may lack messages
+	case sum.Incomplete > 0 && o.hasLeft:
+		// The lines had the time to get in step, so the spare may lack messages.
 		result.From = moment.First(result.From, sum.LastSubscribed)
-	case sum.Incomplete > 0, hasLacked && sum.LastSubscribed.After(lackedSince):
-		result.To, result.HasPeers = sum.LastSubscribed, true // the spare line relies on routes
+	case sum.Incomplete > 0, hasSubscribedLate:
+		result.To = sum.LastSubscribed
+		result.HasPeers = true // the spare line relies on routes
 	default:
-		result.IsCovered, result.CoveredSince = true, sum.LastSubscribed
+		result.IsCovered = true
+		result.CoveredSince = sum.LastSubscribed
 	}
 	return result
 }
 
-// widen moves the beginning of a deaf window back if the server has lacked messages before. lackedSince may be zero.
+// widen moves the beginning of a deaf window back if the server has lacked messages before.
+// lackedSince may be zero.
 func widen(from, lackedSince time.Time) (_ time.Time, hasLacked bool) {
 	if !lackedSince.IsZero() && lackedSince.Before(from) {
+		// The first such message was published before the spare line brought it.
 		return lackedSince.Add(-merge.Overlap), true
 	}
 	return from, false

@@ -22,12 +22,23 @@ const (
 )
 
 // ownLine is the connection on which the program publishes.
+//
+// These hold in each state:
+//
+//	absent     There is an outage, except before the first line. After Ended, the fields still
+//	           describe the old line: replaceOwn needs leaving.hadAll.
+//	open       since is set. The line is stale if there is an outage. Otherwise, replacement and
+//	           recheck are zero. After leaving has begun, Stale closes the line at once.
+//	closing    The fields stay as they were. Ended begins the outage, if Stale has not.
+//	promoting  The host adopts, and there is an outage. Only lameDuckSince may be set.
+//
+// Opened resets all fields.
 type ownLine struct {
 	state     ownState
-	since     time.Time
+	since     time.Time        // of Opened
 	leaveLoss *connection.Loss // of the last Leave, or nil
-	leaving   leaving
-	// replacement decides when to close the line. It is nil unless the line is stale, and a server has answered.
+	leaving   leaving          // zero until Left
+	// replacement decides when to close a stale line. It is nil until a server has answered.
 	replacement *liveness.Replacement
 	recheck     recheck
 
@@ -53,7 +64,9 @@ func (m *Machine) recordOpened(e Event) {
 		o.RoutesBackAt = m.silent.RoutesBackAt(m.facts.Lines[merge.Own].Server.ID, answeredAt)
 		m.resume(o)
 	}
-	m.own, m.need, m.merges.isOutdated = ownLine{state: open, since: m.now}, need{}, true
+	m.own = ownLine{state: open, since: m.now}
+	m.need = need{}
+	m.merges.isOutdated = true
 	m.merges.summary.Waiting = 0 // they are new at this server
 }
 
@@ -74,7 +87,13 @@ func (m *Machine) recordAlive() {
 	m.own.replacement = nil
 	m.own.recheck = recheck{}
 	m.closeProbe()
-	m.resume(liveness.Outage{Cause: m.outage.loss.Cause, From: m.outage.from, To: m.now, IsRevived: true, IsCovered: m.spareHasAll()})
+	m.resume(liveness.Outage{
+		Cause:     m.outage.loss.Cause,
+		From:      m.outage.from,
+		To:        m.now,
+		IsRevived: true,
+		IsCovered: m.spareHasAll(),
+	})
 }
 
 func (m *Machine) recordEnded(e Event) {
@@ -85,8 +104,10 @@ func (m *Machine) recordEnded(e Event) {
 	}
 	m.lose(e)
 	m.outage.hasLeft = m.own.leaving.hasBegun() && e.Loss == m.own.leaveLoss
-	m.own.state, m.probe = absent, probe{} // the client library may use the probe's connection
-	m.spare.hasOldLogin, m.spare.handoverSince = m.spare.isOpen() && !m.cfg.Adopts, time.Time{}
+	m.own.state = absent
+	m.probe = probe{} // the client library may use the probe's connection
+	m.spare.hasOldLogin = m.spare.isOpen() && !m.cfg.Adopts
+	m.spare.handoverSince = time.Time{}
 	m.merges.isOutdated = true
 }
 
@@ -96,11 +117,13 @@ func (m *Machine) lose(e Event) {
 		return
 	}
 	m.outage = outage{loss: e.Loss, since: m.now, from: e.DeafFrom}
-	if !m.cfg.Adopts { // the subscriptions that the host does not know may have lacked messages, too
+	if !m.cfg.Adopts {
+		// The subscriptions that the host does not know may have lacked messages, too.
 		m.outage.from, _ = widen(e.DeafFrom, m.merges.summary.BehindSince)
 	}
 	m.recordSilentOwn()
-	m.do(Action{Kind: ReportLost, Loss: e.Loss, Outage: liveness.Outage{Cause: e.Loss.Cause, From: m.outage.from}})
+	beginning := liveness.Outage{Cause: e.Loss.Cause, From: m.outage.from}
+	m.do(Action{Kind: ReportLost, Loss: e.Loss, Outage: beginning})
 }
 
 func (m *Machine) resume(o liveness.Outage) {
@@ -109,13 +132,16 @@ func (m *Machine) resume(o liveness.Outage) {
 	m.outage = outage{}
 }
 
-// spareHasAll reports whether the own line is not needed for any message. Only a host that adopts can know that.
+// spareHasAll reports whether the own line is not needed for any message. Only a host that adopts
+// can know that.
 func (m *Machine) spareHasAll() bool {
-	return m.cfg.Adopts && m.spare.isOpen() && m.merges.summary.Subscribed > 0 && m.merges.summary.HasAll()
+	coversAll := m.merges.summary.Subscribed > 0 && m.merges.summary.HasAll()
+	return m.cfg.Adopts && m.spare.isOpen() && coversAll
 }
 
-// doesSpareAnswer reports whether the spare line has answered a PING since the own line has become silent, and is not late
-// with the next PONG. Both servers may have failed, and a paused one still has the messages.
+// doesSpareAnswer reports whether the spare line has answered a PING since the own line has become
+// silent, and is not late with the next PONG. Both servers may have failed, and a paused one still
+// has the messages.
 func (m *Machine) doesSpareAnswer() bool {
 	spare := m.facts.Lines[merge.Spare]
 	isLate := !spare.Doubt.Asked.IsZero() && m.now.Sub(spare.Doubt.Asked) > merge.Overlap
@@ -132,38 +158,43 @@ func (m *Machine) endOwn() {
 			m.closeOwn(loss)
 		}
 		m.wakeAt(m.own.leaving.checkedAt.Add(m.cfg.LeaveTimeout))
-	case m.isStale() && m.hasGivenUp():
+	case m.isStale() && m.givenUpOrWake():
 		m.closeOwn(m.outage.loss)
 	case m.isStale():
 		m.endStale()
 	case m.mustMove() && m.probe.isOpen():
 		m.closeProbe()
-		m.leave(&connection.Loss{Cause: connection.CauseLameDuck}, true)
+		m.forceLeave(&connection.Loss{Cause: connection.CauseLameDuck})
 	}
 }
 
-// endStale keeps a stale line until a better one works: its server may still send what it has queued.
+// endStale keeps a stale line until a better one works: its server may still send what it has
+// queued.
 func (m *Machine) endStale() {
-	if m.facts.Lines[merge.Own].Server.Cluster != "" { // another server will answer soon, and must not wait for the recheck
+	if m.facts.Lines[merge.Own].Server.Cluster != "" {
+		// Another server will answer soon, and must not wait for the recheck.
 		m.beginRecheck()
 	}
 	m.updateReplacement()
 	r := m.own.replacement
-	isSearchOver := !m.cfg.Adopts && m.search.isRunning && m.isDue(m.search.since.Add(MaxSearch))
+	awaitsProbe := !m.cfg.Adopts && m.search.isRunning
+	isSearchOver := awaitsProbe && m.dueOrWake(m.search.since.Add(MaxSearch))
 	if r != nil || isSearchOver {
-		m.wakeAt(m.now.Add(liveness.PollInterval))
+		m.wakeAt(m.now.Add(liveness.PollInterval)) // the facts below change without an event
 	}
-	if m.facts.IsRecovering || m.facts.IsEnding || m.cfg.Adopts && m.merges.isRunning {
+	awaitsComparison := m.cfg.Adopts && m.merges.isRunning
+	if m.facts.IsRecovering || m.facts.IsEnding || awaitsComparison {
 		return
 	}
 	isDue := r != nil && r.Due(m.now, m.facts.TCP)
-	isReplaced := isDue && (m.cfg.Adopts || m.probe.isOpen())
+	hasNextServer := m.cfg.Adopts || m.probe.isOpen()
+	isReplaced := isDue && hasNextServer
 	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack()
 	switch {
 	case isSearchOver && !m.facts.IsRefused:
 		m.closeOwn(m.outage.loss)
 	case isReplaced, isNeedless:
-		mustWait := m.awaitsRecheck()
+		mustWait := m.recheckOrWake()
 		if !mustWait {
 			m.closeOwn(m.outage.loss)
 		}
@@ -173,12 +204,14 @@ func (m *Machine) endStale() {
 	}
 }
 
-// updateReplacement passes the server that has answered to the replacement. The wait counts from the first answer.
+// updateReplacement passes the server that has answered to the replacement. The wait counts from
+// the first answer.
 func (m *Machine) updateReplacement() {
 	if m.probe.isOpen() && m.now.Sub(m.probe.answeredAt) >= ProbeLife {
 		m.closeProbe()
 	}
-	answer, loss := m.probe, m.outage.loss
+	answer := m.probe
+	loss := m.outage.loss
 	if m.cfg.Adopts {
 		answer = probe{m.facts.Lines[merge.Spare].Server, m.spare.since}
 	}
@@ -194,15 +227,19 @@ func (m *Machine) updateReplacement() {
 			silentSince = m.outage.from
 		}
 		m.own.replacement = &liveness.Replacement{
-			Old: m.facts.Lines[merge.Own].Server.ServerID, Cause: loss.Cause, SilentSince: silentSince,
-			Answered: moment.Max(answer.answeredAt, loss.At), MaxPause: m.facts.PausedWait,
+			Old:         m.facts.Lines[merge.Own].Server.ServerID,
+			Cause:       loss.Cause,
+			SilentSince: silentSince,
+			Answered:    moment.Max(answer.answeredAt, loss.At), // a spare may precede the loss
+			MaxPause:    m.facts.PausedWait,
 		}
 	}
 	m.own.replacement.New = answer.server.ServerID
 }
 
-func (m *Machine) hasGivenUp() bool {
-	return m.cfg.GiveUpAfter > 0 && m.isDue(m.outage.since.Add(m.cfg.GiveUpAfter))
+// givenUpOrWake reports whether the outage has lasted for Config.GiveUpAfter.
+func (m *Machine) givenUpOrWake() bool {
+	return m.cfg.GiveUpAfter > 0 && m.dueOrWake(m.outage.since.Add(m.cfg.GiveUpAfter))
 }
 
 func (m *Machine) closeOwn(loss *connection.Loss) {
@@ -226,9 +263,11 @@ func (m *Machine) replaceOwn() {
 	case m.spare.isOpen():
 		m.outage.recordSpare(m.merges.summary, m.spare.move.behindSince, m.own.leaving.hadAll)
 		m.outage.spareSince = m.spare.since
-		m.own, m.spare, m.merges.summary = ownLine{state: promoting}, spareLine{}, merge.Summary{}
+		m.own = ownLine{state: promoting}
+		m.spare = spareLine{}
+		m.merges.summary = merge.Summary{}
 		m.do(Action{Kind: Promote})
-	case m.hasGivenUp():
+	case m.givenUpOrWake():
 		m.stopSearch()
 		m.do(Action{Kind: GiveUp})
 	default:

@@ -10,11 +10,12 @@ import (
 	"vigil/internal/moment"
 )
 
-// A server that was silent may have been cut off from its cluster. It then answers clients before its routes work again.
-// Until then, it lacks the messages of all other servers, and they lack its messages. Afterwards its routes bring old
-// messages, which the program may have got already.
+// A server that was silent may have been cut off from its cluster. It then answers clients before
+// its routes work again. Until then, it lacks the messages of all other servers, and they lack its
+// messages. Afterwards its routes bring old messages, which the program may have got already.
 
-// maxRouteWait is half of nats-server's default lame_duck_grace_period. The other half is for a move to another server.
+// maxRouteWait is half of nats-server's default lame_duck_grace_period. The other half is for a
+// move to another server.
 const maxRouteWait = 5 * time.Second
 
 // recordSilentOwn is called when the own line is lost.
@@ -33,14 +34,16 @@ func (m *Machine) recordSilentSpare() {
 	}
 }
 
-// awaitsRoutes reports whether a move in lame duck mode keeps a spare line that lacks messages. They probably come from a
-// third server that was silent, and a search could lead to just that server.
+// awaitsRoutes reports whether a move in lame duck mode keeps a spare line that lacks messages.
+// They probably come from a third server that was silent, and a search could lead to just that
+// server.
 func (m *Machine) awaitsRoutes() bool {
 	own := m.facts.Lines[merge.Own].Server
 	if !own.InLameDuck || m.facts.IsPublishingPaused {
 		return false
 	}
 	silent := m.silent.Except(own.ID, m.now)
-	isThirdSilent := len(silent) > 0 && !slices.Contains(silent, m.facts.Lines[merge.Spare].Server.ID)
+	isSpareSilent := slices.Contains(silent, m.facts.Lines[merge.Spare].Server.ID)
+	isThirdSilent := len(silent) > 0 && !isSpareSilent
 	return isThirdSilent && m.now.Sub(m.own.lameDuckSince) < maxRouteWait
 }

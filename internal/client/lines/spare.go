@@ -14,8 +14,9 @@ import (
 type spareLine struct {
 	since time.Time
 	move  move
-	// hasOldLogin is set when a client library must dial again. Its new login may have other permissions, or belong to
-	// another account. So this line stays only until the next own line is in step.
+	// hasOldLogin is set when a client library must dial again. Its new login may have other
+	// permissions, or belong to another account. So this line stays only until the next own line is
+	// in step.
 	hasOldLogin   bool
 	handoverSince time.Time // since when that own line answers, or zero
 }
@@ -42,7 +43,9 @@ func (m *Machine) recordFound(e Event) {
 	m.search.isRunning = false
 	if !m.cfg.Adopts && m.search.reason != search.ForAlways {
 		m.probe = probe{e.Server, e.At}
-		if m.search.reason == search.ForMove && !e.Server.CanReplace(m.facts.Lines[merge.Own].Server, false) {
+		const isStale = false // in a move, the own server still answers
+		canReplace := e.Server.CanReplace(m.facts.Lines[merge.Own].Server, isStale)
+		if m.search.reason == search.ForMove && !canReplace {
 			m.closeProbe() // the search continues
 		}
 		return
@@ -55,49 +58,66 @@ func (m *Machine) recordFound(e Event) {
 }
 
 func (m *Machine) setSpare(s spareLine) {
+	m.spare = s
+	m.merges.summary = merge.Summary{}
 	// A line that a host adopts right away has nothing to compare.
-	m.spare, m.merges.summary, m.merges.isOutdated = s, merge.Summary{}, !m.cfg.Adopts || m.own.state != absent
+	m.merges.isOutdated = !m.cfg.Adopts || m.own.state != absent
 	if m.cfg.Adopts {
 		m.own.replacement = nil
 	}
 }
 
-// dropUselessSpare closes a spare line that has failed, or that cannot replace the own line any more.
+// dropUselessSpare closes a spare line that has failed, or that cannot replace the own line any
+// more.
 func (m *Machine) dropUselessSpare() {
-	own, spare := m.facts.Lines[merge.Own], m.facts.Lines[merge.Spare]
-	hasLatestMessages := m.cfg.Adopts && (m.own.state != open || m.own.leaving.hasBegun())
+	own := m.facts.Lines[merge.Own]
+	spare := m.facts.Lines[merge.Spare]
+	isOwnEnding := m.own.state != open || m.own.leaving.hasBegun()
+	hasLatestMessages := m.cfg.Adopts && isOwnEnding
 	isSuitable := m.spare.hasOldLogin || spare.Server.CanReplace(own.Server, m.isLost())
-	if m.spare.isOpen() && !hasLatestMessages && (spare.HasFailed || !isSuitable) {
-		m.closeSpare(true)
+	isUseless := spare.HasFailed || !isSuitable
+	if m.spare.isOpen() && !hasLatestMessages && isUseless {
+		m.closeSpare(spareFailed)
 	}
 }
 
-// closeSpare closes the spare line. After an early failure its search continues, so that the waits grow.
-func (m *Machine) closeSpare(hasFailed bool) {
+// spareEnd is the reason for closeSpare.
+type spareEnd uint8
+
+const (
+	spareUnneeded spareEnd = iota
+	spareFailed            // its server should be tried late
+)
+
+// closeSpare closes the spare line. After an early failure its search continues, so that the waits
+// grow.
+func (m *Machine) closeSpare(why spareEnd) {
 	m.recordSilentSpare()
-	m.do(Action{Kind: CloseSpare, HasFailed: hasFailed})
+	m.do(Action{Kind: CloseSpare, HasFailed: why == spareFailed})
 	if m.search.reason == search.ForAlways && m.now.Sub(m.spare.since) >= minLasting {
 		m.stopSearch()
 	}
 	m.setSpare(spareLine{})
 }
 
-// provideSpare searches for a spare line or a probe, or closes a line that is not needed. It returns the scope of the
-// spare line.
+// provideSpare searches for a spare line or a probe, or closes a line that is not needed. It
+// returns the scope of the spare line.
 func (m *Machine) provideSpare() merge.Scope {
 	scope := m.updateScope()
 	if m.spare.isOpen() && scope == merge.NoScope && !m.isStale() {
-		m.closeSpare(false)
+		m.closeSpare(spareUnneeded)
 	}
 	request, isNeeded := m.neededSearch(scope)
+	needsProbe := !m.cfg.Adopts && m.isLost()
 	switch {
-	case m.spare.isOpen() && (m.cfg.Adopts || !m.isLost()):
+	case m.spare.isOpen() && !needsProbe:
 	case !isNeeded:
 		m.stopSearch()
 	case !m.probe.isOpen() && m.own.replacement == nil:
 		m.startSearch(request)
 	}
-	if m.spare.isOpen() && scope < merge.LeaveScope && !m.spare.hasOldLogin && !m.hasPeer() {
+	needsPeer := scope < merge.LeaveScope && !m.spare.hasOldLogin
+	if m.spare.isOpen() && needsPeer && !m.hasPeer() {
 		return merge.NoScope // it gets the subscriptions when the stale line is closed
 	}
 	return scope
@@ -107,17 +127,29 @@ func (m *Machine) hasPeer() bool {
 	return m.facts.Lines[merge.Spare].Server.IsPeerOf(m.facts.Lines[merge.Own].Server)
 }
 
+// inDoubtOrWake reports whether the own line is stale, or late with a PONG after messages flowed.
+func (m *Machine) inDoubtOrWake() bool {
+	if m.isStale() {
+		return true
+	}
+	doubt := m.facts.Lines[merge.Own].Doubt
+	return doubt.WasFlowing() && m.dueOrWake(doubt.At(m.need.falseDoubts.Wait(m.now)))
+}
+
+// updateScope updates need, and returns the subscriptions that a spare line should have.
 func (m *Machine) updateScope() merge.Scope {
-	n, f, doubt := &m.need, &m.facts, m.facts.Lines[merge.Own].Doubt
-	hasDoubt := f.HasOnDoubt && (m.isStale() || doubt.WasFlowing() && m.isDue(doubt.At(n.falseDoubts.Wait(m.now))))
+	n := &m.need
+	f := &m.facts
+	hasDoubt := f.HasOnDoubt && m.inDoubtOrWake()
 	if hasDoubt || n.hasDoubt {
 		n.doubtedAt = m.now
 	}
 	if f.HasAlways || n.hasAlways {
 		n.alwaysAt = m.now
 	}
-	n.hasDoubt, n.hasAlways = hasDoubt, f.HasAlways
-	if !hasDoubt && !n.doubtedAt.IsZero() && !m.lingers(n.doubtedAt) {
+	n.hasDoubt = hasDoubt
+	n.hasAlways = f.HasAlways
+	if !hasDoubt && !n.doubtedAt.IsZero() && !m.lingersOrWake(n.doubtedAt) {
 		n.doubtedAt = time.Time{}
 		n.falseDoubts.Add(m.now)
 	}
@@ -126,15 +158,19 @@ func (m *Machine) updateScope() merge.Scope {
 		return merge.LeaveScope
 	case !n.doubtedAt.IsZero():
 		return merge.DoubtScope
-	case f.HasAlways, m.lingers(n.alwaysAt), m.isSearchingForAlways() && !m.isDue(n.alwaysAt.Add(settleTime)):
-		return merge.AlwaysScope // also between short subscriptions, so that they do not cost a login each
+	case f.HasAlways, m.lingersOrWake(n.alwaysAt):
+		// The line stays between short subscriptions, so that they do not cost a login each.
+		return merge.AlwaysScope
+	case m.isSearchingForAlways() && !m.dueOrWake(n.alwaysAt.Add(settleTime)):
+		return merge.AlwaysScope // the search stays, too
 	}
 	return merge.NoScope
 }
 
-// lingers reports whether there is a spare line that stays, although it was last needed at the given time.
-func (m *Machine) lingers(neededAt time.Time) bool {
-	return m.spare.isOpen() && !m.isDue(neededAt.Add(settleTime))
+// lingersOrWake reports whether there is a spare line that stays, although it was last needed at
+// the given time.
+func (m *Machine) lingersOrWake(neededAt time.Time) bool {
+	return m.spare.isOpen() && !m.dueOrWake(neededAt.Add(settleTime))
 }
 
 func (m *Machine) isSearchingForAlways() bool { return m.search.reason == search.ForAlways }
@@ -150,9 +186,11 @@ func (m *Machine) neededSearch(scope merge.Scope) (r search.Request, isNeeded bo
 	case scope == merge.DoubtScope:
 		return search.Request{Reason: search.ForDoubt, NeedsSlot: !m.facts.HasAlways}, true
 	}
-	// Only a host that adopts has a use for a line without subscriptions. For the others, a short one is not worth a login.
+	// Only a host that adopts has a use for a line without subscriptions. For the others, a short
+	// one is not worth a login.
 	isWorthLogin := m.cfg.Adopts || m.merges.summary.Waiting > 0 || m.isSearchingForAlways()
-	return search.Request{Reason: search.ForAlways, ShortLived: m.shortLived}, scope == merge.AlwaysScope && isWorthLogin
+	isNeeded = scope == merge.AlwaysScope && isWorthLogin
+	return search.Request{Reason: search.ForAlways, ShortLived: m.shortLived}, isNeeded
 }
 
 // startSearch makes sure that a search runs. One for another reason ends: it may be in a long wait.
