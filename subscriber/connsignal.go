@@ -6,14 +6,15 @@ import (
 	"sync"
 )
 
-// connSignal lets goroutines that read streams wait for a connection, and for its loss. It has two channels:
-// connected is closed while the client is connected, and lost is closed when that connection is lost. For the next
-// connection, both are replaced.
+// connSignal lets goroutines that read streams wait for a connection, and for its loss. It has two
+// channels: connected is closed while the client is connected, and lost is closed when that
+// connection is lost. For the next connection, both are replaced.
 type connSignal struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	connected, lost chan struct{}
+	connected chan struct{}
+	lost      chan struct{}
 }
 
 // channels returns the current channels. Call it again when lost is closed.
@@ -28,26 +29,31 @@ func (c *connSignal) follow(events iter.Seq[Event]) {
 	for e := range events {
 		switch e.Kind {
 		case EventLost:
-			c.set(false)
+			c.markLost()
 		case EventConnected, EventResumed:
-			c.set(false) // the EventLost may have been dropped
-			c.set(true)
+			c.markLost() // the EventLost may have been dropped
+			c.markConnected()
 		}
 	}
 }
 
-// set records whether the client is connected.
-func (c *connSignal) set(isConnected bool) {
+// markConnected records that the client is connected.
+func (c *connSignal) markConnected() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case isConnected:
-		if !isClosed(c.connected) {
-			close(c.connected)
-		}
-	case isClosed(c.connected):
+	if !isClosed(c.connected) {
+		close(c.connected)
+	}
+}
+
+// markLost records the end of the connection, if there is one.
+func (c *connSignal) markLost() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if isClosed(c.connected) {
 		close(c.lost)
-		c.connected, c.lost = make(chan struct{}), make(chan struct{})
+		c.connected = make(chan struct{})
+		c.lost = make(chan struct{})
 	}
 }
 
@@ -64,7 +70,7 @@ func (s *Subscriber) startConnSignal() *connSignal {
 	}
 	events := s.client.Events(context.Background())
 	if s.client.Connected() {
-		s.connSignal.set(true)
+		s.connSignal.markConnected()
 	}
 	// Owned by the Subscriber. Ends after EventClosed; Close waits for it.
 	s.feeders.Go(func() { s.connSignal.follow(events) })

@@ -8,75 +8,49 @@ import (
 	"vigil/internal/jsapi"
 )
 
-// cursor is the position of a subscription with Replay in its stream, and the state of the consumer that delivers to
-// it. It has no connection, lock or clock: replay passes in each delivery and status message, and does what the
-// cursor returns.
+// cursor is the position of a subscription with Replay in its stream, and the state of the consumer
+// that delivers to it. It has no connection, lock or clock: replay passes in each delivery and
+// status message, and does what the cursor returns.
 //
-// A consumer numbers its deliveries, so a gap in the numbers shows that a message was lost on the way. After a gap,
-// and after every loss of the connection, a new consumer starts at the last message that we have received. The
-// consumer delivers that message again if the stream still holds it. If a different message now has this sequence, the
-// broker has lost the end of the stream, and has used the sequences again.
+// A consumer numbers its deliveries, so a gap in the numbers shows that a message was lost on the
+// way. After a gap, and after every loss of the connection, a new consumer starts at the last
+// message that we have received. The consumer delivers that message again if the stream still holds
+// it. If a different message now has this sequence, the broker has lost the end of the stream, and
+// has used the sequences again.
 type cursor struct {
 	// Fixed after construction.
-	durable bool // the consumer is durable: the broker keeps the position, and delivers unacked messages again
+	durable bool // the broker keeps the position, and delivers unacked messages again
 	start   startPosition
 
 	unacked unackedMsgs // of a durable consumer
+	pullCount
+	catchUp catchUp
+
+	// The stream.
+	identity    streamIdentity
+	recreated   bool // it was deleted and created again, and that is not reported yet
+	wholeStream bool // the subscription covers all its subjects
+	keepsAcked  bool // it keeps messages after they were acked
+	noStream    bool // it did not exist when we started, so all its messages are new
 
 	// The position.
-	streamCreated time.Time // when the stream was created: see isNewStream
-	streamStored  time.Time // when the last message was stored that the stream had at the start of the consumer
-	mayBeNew      bool      // streamCreated has changed, and the message at lastSeq has not confirmed that the stream is the same
-	lastDiffers   bool      // the last consumer has delivered another message with the sequence lastSeq
-	lastSeq       uint64    // sequence of the last message received, or 0
-	lastStored    int64     // when the broker stored that message, in Unix ns; before the first one, when we started
-	checkedSeq    uint64    // up to this sequence, the stream has no more messages for us
-	historyEnd    uint64    // the last sequence when we started; gaps before it may be from messages that were deleted earlier
-	gapUnknown    bool      // it is unknown how many messages after checkedSeq were lost: do not count them
-	byTime        bool      // only lastStored is valid until the next message: after FromTime, or if the stream has lost its end
-	wholeStream   bool      // the subscription covers all subjects of the stream
-	keepsAcked    bool      // the stream keeps messages after they were acked
-	noStream      bool      // the stream did not exist when we started, so all its messages are new
+	lastSeq    uint64 // sequence of the last message received, or 0
+	lastStored int64  // when it was stored, in Unix ns; before the first message, when we started
+	checkedSeq uint64 // up to this sequence, the stream has no more messages for us
+	// historyEnd is the last sequence when we started. Gaps before it may be from messages that
+	// were deleted earlier.
+	historyEnd uint64
+	gapUnknown bool // it is unknown how many messages after checkedSeq were lost: do not count them
+	// byTime is set if only lastStored is valid until the next message: after FromTime, or if the
+	// stream has lost its end.
+	byTime bool
 
 	// The consumer that delivers.
 	consumer       string // its name, or empty
 	nextDelivery   uint64 // the number of its next delivery
 	expectsLast    bool   // its first delivery may be the message at lastSeq again
-	awaited        int    // number of messages that were requested and have not arrived
-	received       int    // number of messages received since the last request
-	bytesLeft      int    // what remains of max_bytes of the only open request; 0 if there are several, or no max_bytes
-	mayHavePending bool   // when the last message was delivered, more may have been waiting in the stream
-	hasPending     bool   // when the last message was delivered, more were waiting in the stream
-
-	// Skipped sequences: the first one, and their number. The stream may have dropped these messages, or they have
-	// other subjects. resolveSkipped finds out.
-	skippedFrom, skipped uint64
-
-	// The contents of the next EventCaughtUp. The numbers count from the start of the consumer.
-	reportsCatchUp bool   // report when the backlog has arrived, since we had a position before
-	backlog        uint64 // messages that existed when the consumer started, and have not arrived
-	late           int64  // messages of the backlog that have arrived
-	dropped        uint64 // maximum number of messages that the stream dropped before we received them
-	recreated      bool   // the stream was deleted and created again
-}
-
-// addRequest counts a pull request.
-func (c *cursor) addRequest(p *jsapi.Pull) {
-	c.bytesLeft = 0
-	if c.awaited == 0 {
-		c.bytesLeft = p.MaxBytes
-	}
-	c.awaited += p.Batch
-	c.received = 0
-}
-
-// countBytes subtracts the size of a delivery from max_bytes of the open request. If the delivery uses up the last byte,
-// the request has ended, although nats-server sends no status message for that.
-func (c *cursor) countBytes(size int) {
-	if c.bytesLeft > 0 && c.bytesLeft == size {
-		c.awaited = 0
-	}
-	c.bytesLeft = max(c.bytesLeft-size, 0)
+	mayHavePending bool   // at the last delivery, more messages may have waited in the stream
+	hasPending     bool   // at the last delivery, more messages waited in the stream
 }
 
 // deliveryKind is the result of handleDelivery.
@@ -86,84 +60,94 @@ const (
 	newDelivery       deliveryKind = iota
 	duplicateDelivery              // received before
 	staleDelivery                  // from a consumer that we do not use any more
-	outOfSync                      // a delivery was lost, or the stream has changed: create another consumer
+	outOfSync                      // a delivery was lost, or the stream has changed
 )
 
-// consumerConfig returns the start position for a new consumer, given the state of the stream. existing is the
-// durable consumer that exists already, or nil. An existing consumer keeps its own position, and the result is not
-// used.
+// consumerConfig returns the start position for a new consumer, given the state of the stream.
+// existing is the durable consumer that exists already, or nil. An existing consumer keeps its own
+// position, and the result is not used.
 func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi.ConsumerConfig {
 	config := jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverSeq}
-	c.expectsLast, c.mayHavePending = false, false
-	c.backlog, c.late, c.skippedFrom, c.skipped = 0, 0, 0, 0
+	c.expectsLast = false
+	c.mayHavePending = false
+	c.catchUp.restartCounts()
 	c.keepsAcked = s.Config.Retention != jsapi.Interest && s.Config.Retention != jsapi.WorkQueue
-	c.reportsCatchUp = !c.streamCreated.IsZero() || existing != nil
+	hadPosition := c.hasPosition()
+	c.catchUp.mustReport = hadPosition || existing != nil
 	isNewStream := existing == nil && c.isNewStream(s)
-	c.mayBeNew = !isNewStream && existing == nil && c.reportsCatchUp && (c.mayBeNew || !c.streamCreated.Equal(s.Created))
-	c.streamCreated, c.streamStored, c.gapUnknown, c.lastDiffers = s.Created, s.State.LastTime, false, false
+	continuesPosition := hadPosition && existing == nil && !isNewStream
+	c.identity.update(s, continuesPosition)
+	c.gapUnknown = false
 	switch {
 	case existing != nil:
 		if c.byTime || c.nextDelivery == 0 || c.nextDelivery != existing.Delivered.Consumer+1 {
-			c.checkedSeq = existing.Delivered.Stream // other programs have received messages meanwhile
+			// Other programs have received messages meanwhile.
+			c.checkedSeq = existing.Delivered.Stream
 		}
 		c.countDropped(s)
 		return config
-	case !c.reportsCatchUp && c.noStream && c.start.kind == atEnd: // the stream is newer than the subscription, and so are all its messages
+	case !hadPosition && c.noStream && c.start.kind == atEnd:
+		// The stream is newer than the subscription, and so are all its messages.
 		c.gapUnknown = true
 		config.DeliverPolicy = jsapi.DeliverAll
 		return config
-	case !c.reportsCatchUp:
+	case !hadPosition:
 		return c.moveToStart(s)
 	case isNewStream:
-		c.recreated, c.gapUnknown = true, true
-		c.lastSeq, c.lastStored, c.checkedSeq, c.historyEnd = 0, 0, 0, 0
+		c.recreated = true
+		c.gapUnknown = true
+		c.lastSeq = 0
+		c.lastStored = 0
+		c.checkedSeq = 0
+		c.historyEnd = 0
 		config.DeliverPolicy = jsapi.DeliverAll // all its messages are newer than our last one
 		return config
-	case c.byTime || s.State.LastSeq < c.checkedSeq: // the stream may have lost its end, and use sequences again
+	case c.byTime || s.State.LastSeq < c.checkedSeq:
+		// The stream may have lost its end, and use sequences again.
 		return c.startByTime()
 	}
 	c.countDropped(s)
 	config.StartSeq = c.checkedSeq + 1
 	if c.lastSeq > 0 && c.lastSeq >= s.State.FirstSeq {
-		c.expectsLast, config.StartSeq = true, c.lastSeq
+		c.expectsLast = true
+		config.StartSeq = c.lastSeq
 	}
 	return config
 }
 
-// isNewStream reports whether s is another stream with the name of the one that we have read. Another creation time does
-// not prove that: nats-server up to 2.14 may change it at a restart. The stream is the same if it still has a message
-// from before our position, and has not become shorter.
+// isNewStream reports whether s is another stream with the name of the one that we have read.
 func (c *cursor) isNewStream(s *jsapi.Stream) bool {
-	switch {
-	case c.mayBeNew && c.lastDiffers:
-		return true
-	case c.streamCreated.IsZero() || c.streamCreated.Equal(s.Created):
-		return false
-	}
-	first := s.State.FirstTime
-	hasOldMessage := s.State.Messages > 0 && !first.IsZero() && (!first.After(c.streamStored) || first.UnixNano() <= c.lastStored)
-	return !hasOldMessage || s.State.LastSeq < c.checkedSeq
+	return c.identity.differsFrom(s, c.lastStored, c.checkedSeq)
 }
+
+// hasPosition reports whether the cursor has a position in a stream.
+func (c *cursor) hasPosition() bool { return !c.identity.created.IsZero() }
 
 // startByTime returns the start of a consumer that delivers the messages stored after lastStored.
 func (c *cursor) startByTime() jsapi.ConsumerConfig {
-	c.byTime, c.gapUnknown = true, true
-	c.lastSeq, c.checkedSeq = 0, 0
+	c.byTime = true
+	c.gapUnknown = true
+	c.lastSeq = 0
+	c.checkedSeq = 0
 	startTime := time.Unix(0, c.lastStored+1).UTC()
 	return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverTime, StartTime: &startTime}
 }
 
-// wouldSkip reports whether an existing durable consumer would skip messages of a stream that was deleted and created
-// again. We may have created it with a position in the old stream, and lost the connection before we detected that.
+// wouldSkip reports whether an existing durable consumer would skip messages of a stream that was
+// deleted and created again. We may have created it with a position in the old stream, and lost the
+// connection before we detected that.
 func (c *cursor) wouldSkip(s *jsapi.Stream, existing *jsapi.Consumer) bool {
-	return c.isNewStream(s) && existing.Delivered.Consumer == 0 && existing.Config.DeliverPolicy != jsapi.DeliverAll
+	isUnused := existing.Delivered.Consumer == 0
+	startsInMiddle := existing.Config.DeliverPolicy != jsapi.DeliverAll
+	return c.isNewStream(s) && isUnused && startsInMiddle
 }
 
 // countDropped counts the messages after checkedSeq that the stream has dropped.
 func (c *cursor) countDropped(s *jsapi.Stream) {
 	if s.State.FirstSeq > c.checkedSeq+1 {
 		if c.keepsAcked {
-			c.dropped += s.State.FirstSeq - c.checkedSeq - 1
+			// The sequences between the two.
+			c.catchUp.dropped += s.State.FirstSeq - c.checkedSeq - 1
 		}
 		c.checkedSeq = s.State.FirstSeq - 1
 	}
@@ -171,25 +155,27 @@ func (c *cursor) countDropped(s *jsapi.Stream) {
 
 // consumerStarted sets the consumer that delivers from now on.
 func (c *cursor) consumerStarted(made *jsapi.Consumer) {
-	c.consumer, c.nextDelivery, c.awaited, c.received = made.Name, made.Delivered.Consumer+1, 0, 0
-	c.backlog = made.NumPending
+	c.consumer = made.Name
+	c.nextDelivery = made.Delivered.Consumer + 1
+	c.awaited = 0
+	c.received = 0
+	c.catchUp.backlog = made.NumPending
 }
 
-// handleDelivery classifies a delivery, and moves the position if it is new. For a durable consumer, reply is the ack
-// subject.
+// handleDelivery classifies a delivery, and moves the position if it is new. For a durable
+// consumer, reply is the ack subject.
 func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 	if string(d.Consumer) != c.consumer {
 		return staleDelivery
 	}
-	if c.awaited > 0 {
-		c.awaited--
-	}
-	c.received++
+	c.countMessage()
 	if c.durable {
-		isNext := d.ConsumerSeq == c.nextDelivery // no other program has received a message since the last one
+		// No other program has received a message since the last one.
+		isNext := d.ConsumerSeq == c.nextDelivery
 		c.nextDelivery = d.ConsumerSeq + 1
-		if !c.unacked.add(d, reply) { // a broker that crashed may have lost the ack
-			c.countBacklog(d)
+		isNew := c.unacked.add(d, reply)
+		if !isNew { // a broker that crashed may have lost the ack
+			c.catchUp.countBacklog(d)
 			return duplicateDelivery
 		}
 		if isNext {
@@ -209,16 +195,17 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 		c.expectsLast = false
 		if d.StreamSeq == c.lastSeq {
 			if d.Stored != c.lastStored {
-				c.byTime, c.lastDiffers = true, true
+				c.byTime = true
+				c.identity.lastDiffers = true
 				return outOfSync
 			}
-			c.mayBeNew = false
-			c.countBacklog(d)
+			c.identity.mayBeNew = false
+			c.catchUp.countBacklog(d)
 			return duplicateDelivery
 		}
 	}
 	if d.StreamSeq <= c.lastSeq {
-		c.countBacklog(d)
+		c.catchUp.countBacklog(d)
 		return duplicateDelivery
 	}
 	c.countSkipped(d)
@@ -226,8 +213,8 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 	return newDelivery
 }
 
-// countSkipped counts the sequences between the last message and this one, if there are any. The stream has dropped
-// these messages, or they have other subjects.
+// countSkipped counts the sequences between the last message and this one, if there are any. The
+// stream has dropped these messages, or they have other subjects.
 func (c *cursor) countSkipped(d *jsapi.Delivery) {
 	if !c.keepsAcked || c.gapUnknown || d.StreamSeq <= c.checkedSeq+1 {
 		return
@@ -235,57 +222,43 @@ func (c *cursor) countSkipped(d *jsapi.Delivery) {
 	n := d.StreamSeq - c.checkedSeq - 1
 	switch {
 	case c.wholeStream && c.checkedSeq >= c.historyEnd:
-		c.dropped += n
+		c.catchUp.dropped += n
 	case c.mayHavePending:
-		if c.skipped == 0 {
-			c.skippedFrom = c.checkedSeq + 1
-		}
-		c.skipped += n
+		c.catchUp.addSkipped(c.checkedSeq+1, n)
 	}
-}
-
-// resolveSkipped counts the skipped messages that the stream has dropped: those before first, the stream's first
-// sequence.
-func (c *cursor) resolveSkipped(first uint64) {
-	if first > c.skippedFrom {
-		c.dropped += min(c.skipped, first-c.skippedFrom)
-	}
-	c.skippedFrom, c.skipped = 0, 0
 }
 
 // advance moves the position to a new message.
 func (c *cursor) advance(d *jsapi.Delivery) {
-	c.lastSeq, c.lastStored, c.checkedSeq = d.StreamSeq, d.Stored, d.StreamSeq
-	c.byTime, c.gapUnknown, c.mayBeNew = false, false, false
+	c.lastSeq = d.StreamSeq
+	c.lastStored = d.Stored
+	c.checkedSeq = d.StreamSeq
+	c.byTime = false
+	c.gapUnknown = false
+	c.identity.mayBeNew = false
 	c.hasPending = d.Pending > 0
+	// New messages also wait in the stream while an ack or a pull request is missing.
 	c.mayHavePending = c.hasPending || c.durable || c.awaited == 0
-	if c.backlog > 0 {
-		c.late++
+	if c.catchUp.backlog > 0 {
+		c.catchUp.late++
 	}
-	c.countBacklog(d)
+	c.catchUp.countBacklog(d)
 }
 
-// releasePrefetched releases the prefetched messages, to be delivered again. It keeps the message that the program
-// handles now, or will handle next.
+// releasePrefetched releases the prefetched messages, to be delivered again. It keeps the message
+// that the program handles now, or will handle next.
 func (c *cursor) releasePrefetched() {
 	if len(c.unacked.unhandled) > 1 {
 		c.unacked.release(1)
 		first := c.unacked.unhandled[0]
-		c.lastSeq, c.lastStored, c.checkedSeq = first.seq, first.stored, first.seq
+		c.lastSeq = first.seq
+		c.lastStored = first.stored
+		c.checkedSeq = first.seq
 	}
 }
 
-// countBacklog subtracts a delivery from the backlog.
-func (c *cursor) countBacklog(d *jsapi.Delivery) {
-	if c.backlog > 0 {
-		c.backlog--
-	}
-	if d.Pending == 0 {
-		c.backlog = 0
-	}
-}
-
-// handleStatus handles a status message of the consumer. It returns false if another consumer is needed.
+// handleStatus handles a status message of the consumer. It returns false if another consumer is
+// needed.
 func (c *cursor) handleStatus(s *jsapi.Status) bool {
 	switch s.Kind {
 	case jsapi.Idle:
@@ -296,37 +269,71 @@ func (c *cursor) handleStatus(s *jsapi.Status) bool {
 			return false // its last delivery was lost
 		}
 		if s.ConsumerSeq == c.nextDelivery-1 && s.StreamSeq > c.checkedSeq {
-			c.checkedSeq, c.byTime, c.gapUnknown = s.StreamSeq, false, false
+			c.checkedSeq = s.StreamSeq
+			c.byTime = false
+			c.gapUnknown = false
 		}
 		return true
 	case jsapi.Over, jsapi.TooBig:
-		if s.Left < 0 || s.Left > c.awaited {
-			s.Left = c.awaited
-		}
-		c.awaited -= s.Left
+		c.endRequest(s.Left)
 		return true
 	}
 	return false
 }
 
-// takeReport returns the contents of the next EventCaughtUp, and resets them. ok is false while the backlog has not
-// arrived, or if there is nothing to report. Messages that the stream dropped while we read are reported only if
-// isCheckDue is true. The caller sets it from time to time, so that one event reports many of them.
+// takeReport returns the contents of the next EventCaughtUp, and resets them. ok is false while the
+// backlog has not arrived, or if there is nothing to report. Messages that the stream dropped while
+// we read are reported only if isCheckDue is true. The caller sets it from time to time, so that
+// one event reports many of them.
 func (c *cursor) takeReport(isCheckDue bool) (report catchUpReport, ok bool) {
-	missing := c.dropped > 0 || c.recreated
-	hasCaughtUp := c.consumer != "" && c.backlog == 0
-	isReportDue := c.reportsCatchUp || missing && isCheckDue
+	hasLoss := c.catchUp.dropped > 0 || c.recreated
+	isLossDue := hasLoss && isCheckDue
+	hasCaughtUp := c.consumer != "" && c.catchUp.backlog == 0
+	isReportDue := c.catchUp.mustReport || isLossDue
 	if !hasCaughtUp || !isReportDue {
 		return report, false
 	}
-	report = catchUpReport{c.late, int64(c.dropped), c.recreated}
-	c.reportsCatchUp, c.late, c.dropped, c.recreated = false, 0, 0, false
+	report = c.catchUp.takeCounts()
+	report.recreated = c.recreated
+	c.recreated = false
 	return report, report != catchUpReport{}
 }
 
-// catchUpReport has the contents of an EventCaughtUp.
-type catchUpReport struct {
-	late      int64 // messages that arrived late
-	dropped   int64 // maximum number of messages that were lost
-	recreated bool  // the stream was created again; the messages lost with the old one are not counted
+// startPosition is where a subscription with Replay starts if it has no position yet.
+type startPosition struct {
+	kind startKind
+	seq  uint64    // for atSequence
+	time time.Time // for atTime
+}
+
+type startKind uint8
+
+const (
+	atEnd startKind = iota // only new messages
+	atBeginning
+	atSequence
+	atTime
+)
+
+// moveToStart sets the first position of the cursor, and returns the start of the first consumer.
+func (c *cursor) moveToStart(s *jsapi.Stream) jsapi.ConsumerConfig {
+	c.historyEnd = s.State.LastSeq
+	// nats-server 2.9 does not send its time.
+	isFuture := !s.Timestamp.IsZero() && c.start.time.After(s.Timestamp)
+	switch {
+	case c.start.kind == atEnd || isFuture:
+		c.checkedSeq = s.State.LastSeq
+	case c.start.kind == atSequence:
+		c.checkedSeq = c.start.seq - 1
+		c.countDropped(s)
+	case c.start.kind == atTime && c.start.time.After(time.Unix(0, 0)):
+		c.lastStored = c.start.time.UnixNano() - 1 // the consumer starts after lastStored
+		return c.startByTime()
+	default: // the beginning, or a time before all messages
+		c.checkedSeq = max(s.State.FirstSeq, 1) - 1 // FirstSeq is 0 before the first message
+	}
+	if c.checkedSeq == s.State.LastSeq {
+		c.lastStored = s.Timestamp.UnixNano()
+	}
+	return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverSeq, StartSeq: c.checkedSeq + 1}
 }

@@ -9,42 +9,50 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
+	"vigil/subscriber/internal/jsclient"
 )
 
 const (
-	// reportErrorAfter is how long an error must last before it is reported, if the next attempt may succeed.
+	// reportErrorAfter is how long an error must last before it is reported, if the next attempt
+	// may succeed.
 	reportErrorAfter = 3 * time.Second
-	// electionTime is the same if the API does not answer: a cluster takes up to 9 s to elect a leader.
+	// electionTime is the same if the API does not answer: a cluster takes up to 9 s to elect a
+	// leader.
 	electionTime = 15 * time.Second
 )
 
-// isTemporary reports whether err will probably end by itself: a cluster elects a leader, or the server with the
-// stream is restarted.
+// isTemporary reports whether err will probably end by itself: a cluster elects a leader, or the
+// server with the stream is restarted.
 func isTemporary(err error) bool {
-	e, ok := errors.AsType[*jsapi.Error](err)
-	isAway := errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless) || errors.Is(err, errConsumerAway)
-	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || isAway
+	return jsclient.IsTemporary(err) || errors.Is(err, errConsumerAway)
 }
 
 // The errors if pull requests have no responders. With errNoPullResponders, none was ever answered.
 var (
-	errConsumerAway     = errors.New("the consumer has no responders; the cluster may be electing its leader, or it was deleted")
-	errNoPullResponders = errors.New("requests for messages have no responders; the cluster may be electing the consumer's leader, or the account does not import CONSUMER.MSG.NEXT.> of the JetStream API")
+	errConsumerAway = errors.New("the consumer has no responders; " +
+		"the cluster may be electing its leader, or it was deleted")
+	errNoPullResponders = errors.New("requests for messages have no responders; " +
+		"the cluster may be electing the consumer's leader, " +
+		"or the account does not import CONSUMER.MSG.NEXT.> of the JetStream API")
 )
 
-// refusedPullError returns the error for the status with which a pull request was refused. hasWorked is true if an
-// earlier pull request of the subscription was answered, which shows that no import is missing.
+// refusedPullError returns the error for the status with which a pull request was refused.
+// hasWorked is true if an earlier pull request of the subscription was answered, which shows that
+// no import is missing.
 func refusedPullError(consumer string, s *jsapi.Status, hasWorked bool) error {
 	cause := ""
 	switch {
-	case s.Kind == jsapi.Nobody && hasWorked: // in a cluster, only the consumer's leader subscribes to pull requests
+	case s.Kind == jsapi.Nobody && hasWorked:
+		// In a cluster, only the consumer's leader subscribes to pull requests.
 		return errConsumerAway
 	case s.Kind == jsapi.Nobody:
 		return errNoPullResponders
-	case strings.Contains(s.Text, "Exceeded MaxWaiting"): // from nats-server 2.10; for 2.15, see errNoConsumerAnswer
+	case strings.Contains(s.Text, "Exceeded MaxWaiting"):
+		// From nats-server 2.10; for 2.15, see errNoConsumerAnswer.
 		cause = "; other programs have used up its limit of open requests (max_waiting)"
 	}
-	return fmt.Errorf("consumer %s answers a request for messages with: %s%s", consumer, s.Text, cause)
+	return fmt.Errorf("consumer %s answers a request for messages with: %s%s",
+		consumer, s.Text, cause)
 }
 
 // errorFilter decides when the errors of a subscription with Replay are reported, and how:
@@ -52,15 +60,15 @@ func refusedPullError(consumer string, s *jsapi.Status, hasWorked bool) error {
 //	error                           EventReplayFailed   error for the loop
 //	a refused permission or option  at once             at once
 //	a temporary answer              at once             never
-//	any other answer of JetStream   at once             at once without a position, otherwise after 3 s
+//	any other answer of JetStream   at once             after 3 s; at once without a position
 //	no answer                       after 15 s          never
 //	errConsumerAway                 after 3 s           never
 //	errNoPullResponders             after 3 s           after 15 s
 //	others                          after 3 s           after 3 s
 //
-// Most loops end at their first error. A subscription that has a position has worked before, so its loop gets the
-// error only if it lasts: the stream may have been deleted to be created again. An error with the same text as the
-// last reported one is not reported again.
+// Most loops end at their first error. A subscription that has a position has worked before, so its
+// loop gets the error only if it lasts: the stream may have been deleted to be created again. An
+// error with the same text as the last reported one is not reported again.
 type errorFilter struct {
 	event, loop lastingError
 }
@@ -68,29 +76,36 @@ type errorFilter struct {
 // filter reports whether to emit an event for err now, and whether to pass err to the loops.
 func (f *errorFilter) filter(err error, hasPosition bool, now time.Time) (emit, passOn bool) {
 	_, isRefused := errors.AsType[*PermissionError](err)
-	_, isAnswer := errors.AsType[*jsapi.Error](err)
-	isAnswer = isAnswer || errors.Is(err, ErrNoStream) || errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless)
-	eventDelay, loopDelay := reportErrorAfter, reportErrorAfter
+	_, isAPIError := errors.AsType[*jsapi.Error](err)
+	isAway := errors.Is(err, jsapi.ErrAway) || errors.Is(err, jsclient.ErrLeaderless)
+	isAnswer := isAPIError || isAway || errors.Is(err, ErrNoStream)
+	isAnswerAtStart := isAnswer && !hasPosition
+	eventDelay := reportErrorAfter
+	loopDelay := reportErrorAfter
 	switch {
-	case isRefused, errors.Is(err, ErrBadOption), isAnswer && !hasPosition:
-		eventDelay, loopDelay = 0, 0
+	case isRefused, errors.Is(err, ErrBadOption), isAnswerAtStart:
+		eventDelay = 0
+		loopDelay = 0
 	case isAnswer:
 		eventDelay = 0
-	case errors.Is(err, errNoAnswer):
+	case errors.Is(err, jsclient.ErrNoAnswer):
 		eventDelay = electionTime
 	case errors.Is(err, errNoPullResponders):
 		loopDelay = electionTime
 	}
-	emit = f.event.isDue(err, eventDelay, now)
+	emit = f.event.takeReport(err, eventDelay, now)
 	if isTemporary(err) {
 		f.loop.since = time.Time{} // this time does not count for a later error
 		return emit, false
 	}
-	return emit, f.loop.isDue(err, loopDelay, now)
+	return emit, f.loop.takeReport(err, loopDelay, now)
 }
 
 // restart is called when a consumer has worked. The time for which errors have lasted starts again.
-func (f *errorFilter) restart() { f.event.since, f.loop.since = time.Time{}, time.Time{} }
+func (f *errorFilter) restart() {
+	f.event.since = time.Time{}
+	f.loop.since = time.Time{}
+}
 
 // lastingError is the state of errorFilter for one way to report errors.
 type lastingError struct {
@@ -98,8 +113,9 @@ type lastingError struct {
 	reported string    // text of the last reported error
 }
 
-// isDue reports whether errors have lasted for delay, and err was not reported yet.
-func (l *lastingError) isDue(err error, delay time.Duration, now time.Time) bool {
+// takeReport reports whether errors have lasted for delay, and err was not reported yet. It then
+// records err as reported.
+func (l *lastingError) takeReport(err error, delay time.Duration, now time.Time) bool {
 	if l.since.IsZero() {
 		l.since = now
 	}
@@ -109,3 +125,11 @@ func (l *lastingError) isDue(err error, delay time.Duration, now time.Time) bool
 	}
 	return false
 }
+
+// errNoConsumerAnswer is the error if a consumer does not answer pull requests. nats-server does
+// not answer one with a heartbeat if the consumer has max_waiting open requests already.
+var errNoConsumerAnswer = errors.New("the consumer does not answer requests for messages; " +
+	"other programs may have used up its limit of open requests (max_waiting)")
+
+var errStreamRecreated = errors.New("the stream was deleted and created again; " +
+	"messages that only the old stream had are lost")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
+	"vigil/subscriber/internal/jsclient"
 )
 
 func TestErrorFilter(t *testing.T) {
@@ -23,7 +24,7 @@ func TestErrorFilter(t *testing.T) {
 		{ErrNoStream, true, 0, reportErrorAfter},
 		{noLeader, false, 0, never},
 		{jsapi.ErrAway, true, 0, never},
-		{errNoAnswer, true, electionTime, never},
+		{jsclient.ErrNoAnswer, true, electionTime, never},
 		{errNoConsumerAnswer, true, reportErrorAfter, reportErrorAfter},
 		{refusedPullError("billing", noResponders, true), true, reportErrorAfter, never},
 		{refusedPullError("billing", noResponders, false), true, reportErrorAfter, electionTime},

@@ -148,7 +148,9 @@ func (s *Subscriber) subscribe(pattern string, handler func(*Msg), opts []Option
 func (s *Subscriber) startReplay(sub *Subscription) (err error) {
 	r := newReplay(sub, s)
 	sub.replay = r
-	if sub.sid, err = s.client.SubscribeOn(client.OnLeave, r.inbox+"*", "", r.receive, r.handleLimit); err != nil {
+	inbox := r.api.InboxSubject()
+	sub.sid, err = s.client.SubscribeOn(client.OnLeave, inbox, "", r.receive, r.handleLimit)
+	if err != nil {
 		return err
 	}
 	s.mu.Lock()

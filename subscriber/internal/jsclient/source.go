@@ -1,0 +1,252 @@
+package jsclient
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/jsapi"
+)
+
+const (
+	// MaxPrefetch is the highest max_ack_pending of a durable consumer.
+	MaxPrefetch = 256
+	// consumerInactive is how long the broker keeps a consumer without requests.
+	consumerInactive = time.Minute
+	// ackWait is how long a durable consumer waits for an ack or an in-progress message before it
+	// delivers a message to another program.
+	ackWait = 5 * time.Second
+)
+
+// Source finds the stream of a subscription, and manages its consumers. It refuses settings with
+// which the subscription could miss messages. Its fields do not change.
+type Source struct {
+	Client  *Client
+	Subject string
+	Stream  string // from the option FromStream, or empty
+	Durable string // the name of the durable consumer, or empty
+}
+
+func (s *Source) isDurable() bool { return s.Durable != "" }
+
+// StreamInfo requests the settings and the state of a stream.
+func (s *Source) StreamInfo(
+	ctx context.Context, caller Caller, name string,
+) (*jsapi.Stream, error) {
+	stream := new(jsapi.Stream)
+	if err := s.Client.request(ctx, caller, jsapi.StreamInfoOf(name), nil, stream); err != nil {
+		return nil, err
+	}
+	return stream, nil
+}
+
+// FindStream returns the stream to read: the one from FromStream, the one read before, or the only
+// one that holds the subject.
+func (s *Source) FindStream(
+	ctx context.Context, caller Caller, readBefore string,
+) (*jsapi.Stream, error) {
+	name := cmp.Or(s.Stream, readBefore)
+	var stream *jsapi.Stream
+	var err error
+	if name != "" {
+		stream, err = s.StreamInfo(ctx, caller, name)
+	}
+	if name == "" || jsapi.Is(err, jsapi.ErrNoStream) {
+		if s.Stream != "" {
+			return nil, fmt.Errorf("%w: no stream has the name %s", connection.ErrNoStream, name)
+		}
+		name, err = s.searchStream(ctx, caller)
+		if err != nil {
+			return nil, err
+		}
+		stream, err = s.StreamInfo(ctx, caller, name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkStream(stream); err != nil {
+		return nil, err
+	}
+	return stream, nil
+}
+
+// searchStream asks the JetStream API for the stream that holds the subject.
+func (s *Source) searchStream(ctx context.Context, caller Caller) (name string, err error) {
+	var names jsapi.Names
+	filter := map[string]string{"subject": s.Subject}
+	if err := s.Client.request(ctx, caller, jsapi.StreamNames, filter, &names); err != nil {
+		return "", err
+	}
+	switch len(names.Streams) {
+	case 0:
+		return "", fmt.Errorf("%w; add one, for example: nats stream add NAME --subjects '%s'",
+			connection.ErrNoStream, s.Subject)
+	case 1:
+		return names.Streams[0], nil
+	}
+	return "", fmt.Errorf("several streams store this subject: %s; "+
+		"subscribe to the subjects of each stream, or choose one with Replay(FromStream(name))",
+		strings.Join(names.Streams, ", "))
+}
+
+// checkStream returns an error if the subscription could miss messages with this stream.
+func (s *Source) checkStream(stream *jsapi.Stream) error {
+	name := stream.Config.Name
+	holds := stream.Config.Subjects
+	switch {
+	case jsapi.IsMoved(stream.Config.Sealed, stream.Config.Metadata):
+		return jsapi.Moved(name, stream.Config.Metadata)
+	case s.Stream != "":
+	case stream.Config.Metadata[jsapi.MoveConfigKey] != "":
+		return fmt.Errorf("stream %s is being moved to a NATS cluster; if this lasts, "+
+			"run vigil move again", name)
+	case stream.Config.Transform != nil:
+		return fmt.Errorf("stream %s changes the subjects of its messages; "+
+			"choose it with Replay(FromStream(%q)), and subscribe to the changed subjects",
+			name, name)
+	case !jsapi.Covers(holds, s.Subject):
+		return fmt.Errorf("stream %s holds only %s; add the missing subjects to the stream, "+
+			"or read only its messages with Replay(FromStream(%q))",
+			name, strings.Join(holds, ", "), name)
+	}
+	retention := stream.Config.Retention
+	needsAcks := retention == jsapi.Interest || retention == jsapi.WorkQueue
+	if needsAcks && !s.isDurable() {
+		return fmt.Errorf("stream %s keeps messages only for consumers that acknowledge them "+
+			"(retention %s); use Replay(Durable(name))", name, stream.Config.Retention)
+	}
+	return nil
+}
+
+// IsReplaced reports whether the stream was deleted since FindStream returned it. It may have been
+// created again.
+func (s *Source) IsReplaced(
+	ctx context.Context, caller Caller, stream *jsapi.Stream,
+) (bool, error) {
+	now, err := s.StreamInfo(ctx, caller, stream.Config.Name)
+	if jsapi.Is(err, jsapi.ErrNoStream) {
+		return true, nil
+	}
+	return err == nil && !now.Created.Equal(stream.Created), err
+}
+
+// DurableInfo requests the settings and the state of the durable consumer.
+func (s *Source) DurableInfo(
+	ctx context.Context, caller Caller, stream string,
+) (*jsapi.Consumer, error) {
+	consumer := new(jsapi.Consumer)
+	err := s.Client.request(ctx, caller, jsapi.ConsumerInfoOf(stream, s.Durable), nil, consumer)
+	if err != nil {
+		return nil, err
+	}
+	return consumer, nil
+}
+
+// FindDurable returns the durable consumer, or nil if it does not exist. It is an error if the
+// subscription cannot use its settings.
+func (s *Source) FindDurable(
+	ctx context.Context, caller Caller, stream string,
+) (*jsapi.Consumer, error) {
+	consumer, err := s.DurableInfo(ctx, caller, stream)
+	if jsapi.Is(err, jsapi.ErrNoConsumer) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if setting := s.mismatch(&consumer.Config); setting != "" {
+		return nil, fmt.Errorf("stream %s already has a consumer %s with other settings: %s; "+
+			"choose another name for Durable, or delete that consumer", stream, s.Durable, setting)
+	}
+	return consumer, nil
+}
+
+// mismatch describes the first setting of a consumer that this subscription cannot use, or returns
+// an empty string.
+func (s *Source) mismatch(c *jsapi.ConsumerConfig) string {
+	switch {
+	case c.DeliverSubject != "":
+		return "it pushes its messages to " + c.DeliverSubject
+	case c.AckPolicy != jsapi.AckExplicit:
+		return "ack_policy is " + c.AckPolicy + ", want " + jsapi.AckExplicit
+	case c.Filter != s.Subject || len(c.Filters) > 0:
+		return fmt.Sprintf("filter_subject is %q, want %q",
+			strings.Join(append(c.Filters, c.Filter), ","), s.Subject)
+	case c.MaxAckPending < 1 || c.MaxAckPending > MaxPrefetch:
+		return fmt.Sprintf("max_ack_pending is %d, want 1 to %d", c.MaxAckPending, MaxPrefetch)
+	}
+	return ""
+}
+
+// DeleteDurable deletes the durable consumer, if it exists, and waits for the answer.
+func (s *Source) DeleteDurable(ctx context.Context, caller Caller, stream string) error {
+	subject := jsapi.DeleteConsumer(stream, s.Durable)
+	err := s.Client.request(ctx, caller, subject, nil, new(jsapi.Consumer))
+	if jsapi.Is(err, jsapi.ErrNoConsumer) {
+		return nil
+	}
+	return err
+}
+
+// SetMaxAckPending sets how many unacked messages a durable consumer may have.
+func (s *Source) SetMaxAckPending(
+	ctx context.Context, caller Caller, stream string, consumer *jsapi.Consumer, n int,
+) error {
+	update, err := consumer.Update(stream, n)
+	if err != nil {
+		return err
+	}
+	subject := jsapi.CreateConsumer(stream, s.Durable, s.Subject)
+	return s.Client.request(ctx, caller, subject, update, new(jsapi.Consumer))
+}
+
+// CreateConsumer creates a consumer: a durable one with explicit acks, or one in memory without
+// acks.
+func (s *Source) CreateConsumer(
+	ctx context.Context, caller Caller, stream *jsapi.Stream, c jsapi.ConsumerConfig,
+) (*jsapi.Consumer, error) {
+	c.Filter = s.Subject
+	c.ReplayPolicy = jsapi.ReplayInstant
+	if s.isDurable() {
+		c.Name = s.Durable
+		c.Durable = s.Durable
+		c.AckPolicy = jsapi.AckExplicit
+		c.AckWait = ackWait
+		c.MaxAckPending = 1
+		c.MaxDeliver = -1
+		if stream.Config.Retention == jsapi.WorkQueue {
+			c.DeliverPolicy = jsapi.DeliverAll // the only policy for a work queue
+			c.StartSeq = 0
+			c.StartTime = nil
+		}
+	} else {
+		c.AckPolicy = jsapi.AckNone
+		c.InactiveThreshold = consumerInactive
+		c.Replicas = 1
+		c.Memory = true
+	}
+	made := new(jsapi.Consumer)
+	c = c.Within(&stream.Config)
+	var names []string // of the attempts for a consumer that is not durable
+	err := s.Client.requestEach(ctx, caller, func() (string, any) {
+		if !s.isDurable() { // a cluster may have assigned the last name to a dead server
+			c.Name = "vigil-" + rand.Text()
+			names = append(names, c.Name)
+		}
+		subject := jsapi.CreateConsumer(stream.Config.Name, c.Name, c.Filter)
+		return subject, jsapi.Create{Stream: stream.Config.Name, Config: c}
+	}, made)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if name != made.Name {
+			s.Client.DeleteConsumer(stream.Config.Name, name)
+		}
+	}
+	return made, nil
+}

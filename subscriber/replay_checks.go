@@ -1,0 +1,118 @@
+package subscriber
+
+import (
+	"context"
+	"time"
+
+	"vigil/internal/jsapi"
+	"vigil/subscriber/internal/jsclient"
+)
+
+// streamChecks makes the API requests that a readLoop needs from time to time. It outlives the
+// consumers. Only the goroutine of sideChecks uses it, so its own fields need no lock.
+type streamChecks struct {
+	replay *replay
+	idle   idleTimer
+	errs   errorFilter
+}
+
+// run makes the requests that are due. A request that fails is repeated in a later run.
+func (c *streamChecks) run(ctx context.Context) {
+	_, lost := c.replay.connSignal.channels()
+	caller := c.replay.newCaller(lost, &c.errs, maxRequestTime)
+	c.checkSkipped(ctx, caller)
+	c.adjustPrefetch(ctx, caller)
+	c.checkReachable(ctx, caller)
+}
+
+// checkSkipped counts the messages that the stream has dropped before we received them. It requests
+// the stream's first sequence, but only if the deliveries have skipped sequences. Skipped messages
+// before the first sequence were dropped.
+func (c *streamChecks) checkSkipped(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	hasSkipped := r.cursor.catchUp.skipped > 0
+	r.mu.Unlock()
+	if !hasSkipped {
+		return
+	}
+	stream, err := r.source.StreamInfo(ctx, caller, r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cursor.catchUp.resolveSkipped(stream.State.FirstSeq)
+}
+
+// adjustPrefetch raises max_ack_pending of the durable consumer if more messages wait in the stream
+// and no other program reads from the consumer. Messages are then prefetched, and we do not wait a
+// round trip for each message. If there is another program, adjustPrefetch sets max_ack_pending to
+// 1, so that messages are handled one at a time.
+func (c *streamChecks) adjustPrefetch(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	stream := r.stream
+	unhandledBefore := len(r.cursor.unacked.unhandled)
+	deliveriesBefore := r.deliveries
+	waitsForNext := r.cursor.hasPending && unhandledBefore <= 1
+	canPrefetch := r.opts.isDurable && r.prefetch.limit > 1
+	r.mu.Unlock()
+	if !canPrefetch || !waitsForNext {
+		return
+	}
+	consumer, err := r.source.DurableInfo(ctx, caller, stream)
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	// The answer includes the messages that were on their way. One more may be unacked because its
+	// ack is in flight.
+	arrivedMeanwhile := r.deliveries - deliveriesBefore
+	ourUnacked := max(1, len(r.cursor.unacked.unhandled), unhandledBefore+arrivedMeanwhile)
+	n := r.prefetch.choose(consumer, ourUnacked, r.cursor.lastSeq)
+	r.mu.Unlock()
+	if n == consumer.Config.MaxAckPending {
+		return
+	}
+	err = r.source.SetMaxAckPending(ctx, caller, stream, consumer, n)
+	for n > 1 && jsapi.Is(err, jsapi.ErrAckPending) {
+		// The server or the account has a lower limit. The error does not contain it.
+		n /= 2
+		r.mu.Lock()
+		r.prefetch.limit = n
+		r.mu.Unlock()
+		err = r.source.SetMaxAckPending(ctx, caller, stream, consumer, n)
+	}
+	if err != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.prefetch.soleReaderChecks = 0
+	}
+}
+
+// checkReachable requests the state of the stream while no messages arrive in a cluster. The
+// consumer may be on a server that is cut off from the others. Its heartbeats then continue, but it
+// gets no new messages.
+func (c *streamChecks) checkReachable(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	deliveries := r.deliveries
+	r.mu.Unlock()
+	isAway := r.api.IsAway()
+	isDue := c.idle.takeTest(deliveries, isAway, time.Now())
+	if !isDue {
+		return
+	}
+	if !isAway && !r.client.HasPeers() {
+		return
+	}
+	_, err := r.source.StreamInfo(ctx, caller, r.StreamName())
+	switch {
+	case isTemporary(err):
+		r.report(&replayError{r.sub.subject, err}, &c.errs)
+	case ctx.Err() == nil:
+		c.errs = errorFilter{}
+		r.api.MarkReachable()
+	}
+}

@@ -1,0 +1,103 @@
+package subscriber
+
+//vigil:pure
+
+import "time"
+
+// minProgressInterval is a lower limit, for a consumer that another program has created with a
+// short ack_wait.
+const minProgressInterval = 50 * time.Millisecond
+
+// workProof shows which consumer has delivered, or has accepted a pull request.
+type workProof uint8
+
+const (
+	noneWorked    workProof = iota
+	earlierWorked           // so the account imports the subject of pull requests
+	currentWorked
+)
+
+// consumerHealth records whether the current consumer can be used, and why not.
+//
+// A consumer that has ended stays so: only start resets hasEnded. err is nil unless hasEnded is
+// set. proof never returns to noneWorked.
+type consumerHealth struct {
+	// Changed only by start.
+	generation uint64        // counts the consumers; part of the reply subject of pull requests
+	connNumber int64         // of the connection on which the consumer delivers
+	ackWait    time.Duration // of a durable consumer
+
+	proof    workProof
+	isActive bool  // data has arrived since the last call of takeActive
+	hasEnded bool  // another consumer is needed
+	err      error // the reason for that, if it must be reported
+
+	// serverStopping is set if the last status that ended a consumer announced a shutdown. start
+	// does not reset it.
+	serverStopping bool
+}
+
+// start records a new consumer.
+func (h *consumerHealth) start(connNumber int64, ackWait time.Duration) {
+	h.generation++
+	h.connNumber = connNumber
+	h.ackWait = ackWait
+	h.isActive = true
+	h.hasEnded = false
+	h.err = nil
+	if h.proof == currentWorked {
+		h.proof = earlierWorked
+	}
+}
+
+// markWorking records a delivery or an accepted request, and reports whether it is the first one.
+func (h *consumerHealth) markWorking() (isFirst bool) {
+	isFirst = h.proof != currentWorked
+	h.proof = currentWorked
+	return isFirst
+}
+
+// end ends the use of the consumer.
+func (h *consumerHealth) end() { h.hasEnded = true }
+
+// fail is like end, with an error that must be reported.
+func (h *consumerHealth) fail(err error) {
+	h.hasEnded = true
+	h.err = err
+}
+
+// takeActive reports whether data has arrived since the last call.
+func (h *consumerHealth) takeActive() bool {
+	wasActive := h.isActive
+	h.isActive = false
+	return wasActive
+}
+
+// progressInterval returns the interval between in-progress messages. With three of them in
+// ackWait, one may be lost or late.
+func (h *consumerHealth) progressInterval() time.Duration {
+	return max(h.ackWait/3, minProgressInterval)
+}
+
+// idleCheckInterval is the interval between tests of JetStream while no messages arrive.
+const idleCheckInterval = 10 * time.Second
+
+// idleTimer decides when a subscription without messages tests whether JetStream is reachable.
+type idleTimer struct {
+	deliveries int       // their count at the last check
+	since      time.Time // when that last changed, or the last test began
+}
+
+// takeTest reports whether a test is due, and then starts the interval again. While JetStream is
+// away, every check makes a test.
+func (t *idleTimer) takeTest(deliveries int, isAway bool, now time.Time) bool {
+	if deliveries != t.deliveries || t.since.IsZero() {
+		t.deliveries = deliveries
+		t.since = now
+	}
+	isDue := isAway || now.Sub(t.since) >= idleCheckInterval
+	if isDue {
+		t.since = now
+	}
+	return isDue
+}

@@ -1,0 +1,65 @@
+package subscriber
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/internal/jsapi"
+)
+
+// reservedAfterLoss is how long our unacked messages are still reserved for us after we have
+// detected a lost connection. The broker delivers them to another program 5 s (ack_wait) after the
+// last in-progress message. That message was sent up to 1.7 s before the connection failed, and the
+// detection took up to 2 s. So at least 1.3 s remain.
+const reservedAfterLoss = time.Second
+
+// prefetch chooses max_ack_pending of a durable consumer. It is 1 at each start, and rises to limit
+// after two checks in a row without another program that reads from the consumer.
+type prefetch struct {
+	limit            int // the highest max_ack_pending that we may set
+	soleReaderChecks int // consecutive checks without another program
+	// wasRaised is set if max_ack_pending has been above 1 since the start. It stays when the value
+	// falls, because the prefetched messages do.
+	wasRaised bool
+	stoppedAt time.Time // when we last stopped reading
+}
+
+// consumerStarted begins the checks again.
+func (p *prefetch) consumerStarted(consumer *jsapi.Consumer) {
+	p.wasRaised = false
+	p.soleReaderChecks = 0
+	if consumer.Requests == 0 {
+		p.soleReaderChecks = 1 // no other program has an open request
+	}
+}
+
+// choose records a check, and returns the max_ack_pending to set. We have at most ourUnacked
+// messages, and none after lastSeq.
+func (p *prefetch) choose(consumer *jsapi.Consumer, ourUnacked int, lastSeq uint64) int {
+	othersRequest := consumer.Requests > 1
+	othersReceived := consumer.Unacked > ourUnacked || consumer.Delivered.Stream > lastSeq
+	if othersRequest || othersReceived {
+		p.soleReaderChecks = 0
+		return 1
+	}
+	p.soleReaderChecks++
+	n := consumer.Config.MaxAckPending
+	// One check is not enough: every 5 s, another program has no open request for a moment.
+	if p.soleReaderChecks > 1 {
+		n = p.limit
+	}
+	if n > 1 {
+		p.wasRaised = true
+	}
+	return n
+}
+
+// isStillOurs reports whether no other program can have received the messages that we released.
+// existing is the durable consumer, or nil.
+func (p *prefetch) isStillOurs(existing *jsapi.Consumer, now time.Time) bool {
+	if existing != nil && existing.Config.MaxAckPending > 1 {
+		return true // another program would have set it to 1 when it started to read
+	}
+	return !p.wasRaised && now.Sub(p.stoppedAt) < reservedAfterLoss
+}

@@ -1,0 +1,67 @@
+package subscriber
+
+//vigil:pure
+
+import "vigil/internal/jsapi"
+
+type redeliveryState uint8
+
+const (
+	noRedelivery       redeliveryState = iota // there is no wait, or it has ended
+	redeliveryAwaited                         // the queue may hold its messages
+	redeliveryComplete                        // the same, but the next check ends the wait
+)
+
+// redelivery decides how long the queue waits for the unacked messages that a durable consumer
+// delivers again. Their order may change if no pull request was open when they became available. So
+// the queue holds them until all have arrived, and sorts them.
+//
+// Some may never arrive: they have gone to other programs, or the stream has dropped them. So the
+// wait also ends with a message that is delivered for the first time, and after a stall.
+type redelivery struct {
+	state   redeliveryState
+	arrived int // how many messages had arrived at the last check
+}
+
+// redeliveryStep is the result of a check.
+type redeliveryStep uint8
+
+const (
+	stopStallTimeout redeliveryStep = iota // messages arrive, or there is nothing to release
+	runStallTimeout                        // none has arrived since the last check
+	releaseQueue                           // the wait has ended
+)
+
+// handleDelivery records a delivery, and reports whether a check can end the wait now.
+func (w *redelivery) handleDelivery(d *jsapi.Delivery) bool {
+	if w.state == noRedelivery || d.Times != 1 {
+		return false
+	}
+	w.state = redeliveryComplete // the broker delivers all older messages before a new one
+	return true
+}
+
+// handleTimeout is called when the timeout of a stall is over, before a check.
+func (w *redelivery) handleTimeout(arrived int) {
+	if w.hasStalled(arrived) {
+		w.state = redeliveryComplete
+	}
+}
+
+// check records how many messages have arrived, and returns the next step.
+func (w *redelivery) check(arrived int) redeliveryStep {
+	hasStalled := w.hasStalled(arrived)
+	w.arrived = arrived
+	switch {
+	case w.state == redeliveryComplete:
+		w.state = noRedelivery
+		return releaseQueue
+	case hasStalled:
+		return runStallTimeout
+	}
+	return stopStallTimeout
+}
+
+func (w *redelivery) hasStalled(arrived int) bool {
+	return w.state == redeliveryAwaited && arrived > 0 && arrived == w.arrived
+}
