@@ -74,7 +74,7 @@ var layers = [][]string{
 	{"guard/internal/transport"},
 	{"guard/internal/twolines"},
 	{"guard", "internal/client"},
-	{"internal/programs/proxy", "publisher"},
+	{"internal/programs/proxy", "publisher", "subscriber/internal/..."},
 	{"internal/programs/move", "subscriber"},
 
 	// The broker.
@@ -138,7 +138,7 @@ type ban struct {
 }
 
 var (
-	clientPackages = []string{"connection", "guard/...", "health/...", "internal/client/...", "publisher", "subscriber"}
+	clientPackages = []string{"connection", "guard/...", "health/...", "internal/client/...", "publisher", "subscriber/..."}
 	brokerPackages = []string{"broker/..."}
 )
 
