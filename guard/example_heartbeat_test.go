@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker/brokertest/natstest"
@@ -28,7 +29,8 @@ func storeOnce(ctx context.Context, js jetstream.JetStream, subject, id, data st
 func Example_pullHeartbeat() {
 	test(func(t testing.TB) {
 		b := natstest.Start(t, natstest.Config{JetStream: true})
-		nc, err := dial(b.URL())
+		nc, err := nats.Connect(b.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
+			guard.Option(guard.Config{}))
 		check(err)
 		defer nc.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), patience)

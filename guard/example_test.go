@@ -16,6 +16,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
+	"vigil/internal/testsupport/testenv"
 )
 
 // dial connects as a program does that stays with nats.go.
@@ -26,6 +27,20 @@ func dial(url string) (*nats.Conn, error) {
 			OnEvent: func(e connection.Event) { log.Print(e) }, // connected, lost, resumed …
 		}),
 	)
+}
+
+// The manual shows dial. It waits 2 s before a reconnect, so the examples, which cannot be parallel,
+// have other options.
+func TestDialOfTheManual(t *testing.T) {
+	t.Parallel()
+	b := natstest.Start(t)
+	nc := testenv.MustGet[*nats.Conn](t)(dial(b.URL()))
+	defer nc.Close()
+	testenv.Must(t, healthy(nc))
+	b.Crash(t)
+	b.AwaitStale(t)
+	b.Restart(t)
+	b.AwaitReconnect(t)
 }
 
 // healthy is a function for a health check.
@@ -40,7 +55,8 @@ func healthy(nc *nats.Conn) error {
 func Example_consumer() {
 	test(func(t testing.TB) {
 		b := natstest.Start(t, natstest.Config{JetStream: true})
-		nc, err := dial(b.URL())
+		nc, err := nats.Connect(b.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
+			guard.Option(guard.Config{}))
 		check(err)
 		defer nc.Close()
 		fmt.Println(healthy(nc))
