@@ -74,19 +74,21 @@ func trusting(brokers ...*brokertest.Broker) nats.Option {
 
 // The other server answers, but no login works there. The guard keeps the silent connection.
 func TestStaysWithoutLoginElsewhere(t *testing.T) {
-	t.Parallel()
 	for reason, other := range map[string]brokertest.Config{"authorization violation": {Token: "secret"}, "certificate": {TLS: true}} {
-		t.Run(reason, func(t *testing.T) {
-			t.Parallel()
-			first, second := natstest.Start(t), natstest.Start(t, natstest.Config{Config: other})
-			nc, r, allowOthers := connectAtHome(t, []string{first.URL(), strings.Replace(second.URL(), "tls:", "nats:", 1)})
+		runInVirtualTime(t, reason, func(t *testing.T) {
+			network := new(memoryNetwork)
+			first := network.start(t)
+			second := network.start(t, natstest.Config{Config: other})
+			cfg := guard.Config{Heartbeat: quick, PausedWait: -1}
+			urls := first.URL() + "," + second.URL()
+			nc, r := connectWith(t, urls, cfg, nats.DontRandomize(), nats.SetCustomDialer(network))
+			r.await(connection.EventConnected, 1)
 			sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
-			allowOthers()
 			first.Freeze(t)
 			lost := r.awaitNow(connection.EventLost)
 			publish(t, nc, 1, 10)
 			retry := r.awaitRetryFor(reason)
-			for testenv.All() && retry.At.Sub(lost.At) < lines.MaxSearch+time.Second {
+			for retry.At.Sub(lost.At) < lines.MaxSearch+time.Second {
 				retry = r.awaitRetryFor(reason)
 			}
 			first.Thaw(t)
@@ -98,7 +100,7 @@ func TestStaysWithoutLoginElsewhere(t *testing.T) {
 
 // While no login works, the held messages have a limit. Publish then fails, and each message that it has accepted arrives.
 func TestHeldMessagesAreLimited(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedAll(t) // the blocked Publish holds nats.go's lock, which would stop virtual time
 	t.Parallel()
 	first, second := natstest.Start(t), natstest.Start(t, natstest.Config{Config: brokertest.Config{Token: "secret"}})
 	nc, r, allowOthers := connectAtHome(t, []string{first.URL(), second.URL()}, nats.ReconnectBufSize(100_000), nats.FlusherTimeout(3*time.Second))
@@ -119,13 +121,12 @@ func TestHeldMessagesAreLimited(t *testing.T) {
 
 // The program has changed its login since Connect. The other server accepts only the new one, and only one connection.
 func TestTrialLoginUsesPresentOptions(t *testing.T) {
-	t.Parallel()
 	for _, way := range []string{"Opts", "SetServerPool"} {
-		t.Run(way, func(t *testing.T) {
-			t.Parallel()
-			first := natstest.Start(t)
-			second := natstest.Start(t, natstest.Config{Config: brokertest.Config{Token: "new"}, Server: func(o *server.Options) { o.MaxConn = 1 }})
-			nc, r := connect(t, first.URL()+","+second.URL(), nats.DontRandomize(), nats.Token("old"), nats.SetCustomDialer(blind{}))
+		runInVirtualTime(t, way, func(t *testing.T) {
+			network := new(memoryNetwork)
+			first := network.start(t)
+			second := network.start(t, natstest.Config{Config: brokertest.Config{Token: "new"}, Server: func(o *server.Options) { o.MaxConn = 1 }})
+			nc, r := connect(t, first.URL()+","+second.URL(), nats.DontRandomize(), nats.Token("old"), nats.SetCustomDialer(network))
 			if way == "Opts" {
 				nc.Opts.Token = "new"
 				guard.Status(nc) // for the race detector: the guard's lock orders the write before its reads
@@ -209,6 +210,8 @@ func TestSilentServerIsLastChoice(t *testing.T) {
 			first, second, third := natstest.Start(t), natstest.Start(t), testenv.RefusingURL(t)
 			_, r, allowOthers := connectAtHome(t, []string{first.URL(), second.URL(), third})
 			first.Freeze(t)
+			// nats.go holds its lock while it waits for INFO. That would delay Close, and stop virtual time.
+			defer first.Thaw(t)
 			allowOthers()
 			r.awaitMove(first.URL())
 			if got := nextAttempt(t, r, second, fault); got != third {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -150,7 +151,7 @@ func slowUplink(t *testing.T, url string, rate int) (link string, heal func()) {
 }
 
 // A server vanishes while nats.go sends the messages that were published without a connection. nats.go reports the
-// connection before that, and holds its lock until everything is sent.
+// connection before that, and holds its lock until everything is sent. That lock would stop virtual time.
 func TestServerVanishesAfterReconnect(t *testing.T) {
 	t.Parallel()
 	data := make([]byte, 1<<20)
@@ -246,7 +247,15 @@ func TestServerEnds(t *testing.T) {
 	}
 }
 
-// The guard works with TLS, handshake first, WebSockets and a server in the same process.
+func TestServerInProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		_, r := connect(t, "", nats.InProcessServer(b))
+		vanish(t, b, r)
+	})
+}
+
+// The guard works with TLS, handshake first and WebSockets.
 func TestTransports(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
@@ -261,12 +270,6 @@ func TestTransports(t *testing.T) {
 		if s := guard.Status(nc); s.TLS != "TLS 1.3" {
 			t.Errorf("%+v", s)
 		}
-		vanish(t, b, r)
-	})
-	t.Run("in process", func(t *testing.T) {
-		t.Parallel()
-		b := brokertest.Start(t)
-		_, r := connect(t, "", nats.InProcessServer(b))
 		vanish(t, b, r)
 	})
 	t.Run("handshake first", func(t *testing.T) {

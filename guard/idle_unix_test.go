@@ -54,7 +54,7 @@ func idleCost(t *testing.T, url string, option nats.Option) float64 {
 	}
 	time.Sleep(time.Second) // the first PING is not typical
 	start, before := time.Now(), cpuTime(t)
-	time.Sleep(4 * time.Second)
+	time.Sleep(4 * time.Second) // the length of the measurement
 	return (cpuTime(t) - before).Seconds() / time.Since(start).Seconds()
 }
 

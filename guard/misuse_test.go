@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -202,12 +203,13 @@ func TestMisuseIsReported(t *testing.T) {
 
 // With nats.RetryOnFailedConnect the server may start later.
 func TestServerComesLater(t *testing.T) {
-	t.Parallel()
-	b := natstest.Start(t)
-	b.Kill(t)
-	_, r := connect(t, b.URL(), nats.RetryOnFailedConnect(true), nats.ReconnectWait(10*time.Millisecond))
-	r.await(connection.EventRetrying, 1)
-	b.Restart(t)
-	r.await(connection.EventConnected, 1)
-	vanish(t, b, r)
+	synctest.Test(t, func(t *testing.T) {
+		b, dialer := startInMemory(t)
+		b.Kill(t)
+		_, r := connect(t, b.URL(), dialer, nats.RetryOnFailedConnect(true), nats.ReconnectWait(10*time.Millisecond))
+		r.await(connection.EventRetrying, 1)
+		b.Restart(t)
+		r.await(connection.EventConnected, 1)
+		vanish(t, b.Broker, r)
+	})
 }

@@ -16,7 +16,7 @@ import (
 // nats.go's reader waits for a blocked write, so it reads the server's last data only after the loss. That data does not
 // show that the server is alive.
 func TestOldDataDoesNotResume(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedAll(t) // the blocked write holds nats.go's lock, which would stop virtual time
 	t.Parallel()
 	for name, options := range map[string][]nats.Option{"with TCP_INFO": nil, "without": {nats.SetCustomDialer(blind{})}} {
 		t.Run(name, func(t *testing.T) {
@@ -35,7 +35,7 @@ func TestOldDataDoesNotResume(t *testing.T) {
 				// The first PING makes the reader wait for nats.go's lock. The second one stays in the kernel.
 				for _, line := range []string{"PONG\r\n", "PING\r\n", "PING\r\n"} {
 					_, _ = io.WriteString(c, line)
-					time.Sleep(500 * time.Millisecond)
+					time.Sleep(500 * time.Millisecond) // the server cannot see when the client reads
 				}
 				<-t.Context().Done()
 			}()
@@ -45,7 +45,7 @@ func TestOldDataDoesNotResume(t *testing.T) {
 				}
 			}()
 			r.await(connection.EventLost, 1)
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // the time in which a wrong EventResumed would come
 			if r.count(connection.EventResumed) > 0 {
 				t.Errorf("resumed, although the server has sent nothing since the loss:\n%v", r)
 			}

@@ -154,6 +154,7 @@ func expect(t *testing.T, sub *nats.Subscription, n int) {
 }
 
 // The network is cut for a moment. All data arrives late.
+// It has real sockets, so that one test of a healed cut includes the TCP data.
 func TestCutHeals(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
@@ -222,7 +223,7 @@ func TestForgottenConnection(t *testing.T) {
 			t.Fatalf("not connected again:\n%v", r)
 		}
 		publish(t, nc, published, published)
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Millisecond) // paces the messages while the kernel drops packets
 	}
 	if err := nc.FlushTimeout(patience); err != nil {
 		t.Fatal(err)
@@ -243,11 +244,9 @@ func TestForgottenConnection(t *testing.T) {
 
 // The program closes the connection while the guard looks for another server.
 func TestEndedWhileStale(t *testing.T) {
-	t.Parallel()
-	t.Run("Close", func(t *testing.T) {
-		t.Parallel()
-		b := natstest.Start(t)
-		nc, r := connectQuick(t, b.URL())
+	runInVirtualTime(t, "Close", func(t *testing.T) {
+		b, dialer := startInMemory(t)
+		nc, r := connectQuick(t, b.URL(), dialer)
 		b.Crash(t)
 		r.awaitNow(connection.EventRetrying)
 		publish(t, nc, 1, 10)
@@ -256,11 +255,10 @@ func TestEndedWhileStale(t *testing.T) {
 			t.Error(e)
 		}
 	})
-	t.Run("Drain", func(t *testing.T) {
-		t.Parallel()
-		b := natstest.Start(t)
+	runInVirtualTime(t, "Drain", func(t *testing.T) {
+		b, dialer := startInMemory(t)
 		closed := make(chan struct{})
-		nc, r := connectQuick(t, b.URL(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
+		nc, r := connectQuick(t, b.URL(), dialer, nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 		var handled atomic.Int64
 		testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { handled.Add(1) }))
 		b.AwaitSubscribers(t, "orders", 1)
