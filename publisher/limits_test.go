@@ -7,11 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 )
@@ -84,15 +86,18 @@ func TestLongSubjects(t *testing.T) {
 
 // The client drops the long message when it reconnects. That is no error for a message that waits with it.
 func TestMessageAfterLongSubject(t *testing.T) {
-	t.Parallel()
-	url := natsserver.Start(t, server.Options{}).ClientURL()
+	synctest.Test(t, testMessageAfterLongSubject)
+}
+
+func testMessageAfterLongSubject(t *testing.T) {
+	b := natstest.Start(t)
 	var pub *publisher.Publisher
 	var refused atomic.Bool
-	pub = connect(t, url, publisher.Config{Confirmed: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+	pub = connect(t, "127.0.0.1:4222", publisher.Config{Confirmed: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		for refused.Load() && pub.Stats().OutMessages < 2 && ctx.Err() == nil { // until the valid message is queued
 			time.Sleep(time.Millisecond)
 		}
-		return new(net.Dialer).DialContext(ctx, network, address)
+		return b.Dial(ctx, network, address)
 	}})
 	refused.Store(true)
 	if err := pub.PublishSync(within(t), strings.Repeat("x", 5000), nil); err == nil || !strings.Contains(err.Error(), "maximum control line") {

@@ -91,6 +91,7 @@ func (s *slowStream) run(t *testing.T, cfg publisher.Config, test func(ctx conte
 }
 
 func TestStoreOverASlowPath(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		stream              *slowStream
 		callers, size, want int

@@ -43,6 +43,7 @@ func (f *flaky) serve(nc net.Conn) {
 // If PublishSync returns nil, the broker has received the message, even if the connection was
 // lost before the PING was queued after the message.
 func TestPublishSyncResult(t *testing.T) {
+	t.Parallel()
 	for name, confirmed := range map[string]bool{"fire and forget": false, "confirmed": true} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsItsWord(t, confirmed) }) })
 	}
