@@ -47,7 +47,7 @@ func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {
 					fmt.Fprint(conn, "INFO {}\r\n")
 				}
 				if lines.Text() == "PING" {
-					time.Sleep(pongDelay)
+					time.Sleep(pongDelay) // the leaf node compares this with the kernel's round trip
 					fmt.Fprint(conn, "PONG\r\n")
 					hub.loggedIn <- conn
 					return
@@ -175,7 +175,7 @@ func TestLeafDetectsProxyByRoundTrips(t *testing.T) {
 	// Four PONGs must take about the same time, and a busy machine delays some.
 	for pongs, lines := 1, bufio.NewScanner(conn); pongs < 10 && lines.Scan(); {
 		if lines.Text() == "PING" {
-			time.Sleep(pongDelay)
+			time.Sleep(pongDelay) // the leaf node compares this with the kernel's round trip
 			fmt.Fprint(conn, "PONG\r\n")
 			pongs++
 		}

@@ -67,6 +67,7 @@ func (l *leafLog) await(t testing.TB, text string, n int) {
 }
 
 // poll reports whether holds returns true within patience.
+// Unlike Eventually, it lets the caller describe a failure.
 func poll(holds func() bool) bool {
 	for until := time.Now().Add(patience); !holds(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(until) {

@@ -29,8 +29,8 @@ func startNarrowLink(t *testing.T, to string) string {
 			if err != nil {
 				return
 			}
-			time.Sleep(time.Duration(n) * time.Second / 40_000)
-			_, _ = to.Write(buf[:n]) // after an error, the other direction closes from
+			time.Sleep(time.Duration(n) * time.Second / 40_000) // the rate of the link
+			_, _ = to.Write(buf[:n])                            // after an error, the other direction closes from
 		}
 	}
 	running.Go(func() { // the goroutines end with the brokers' connections

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/nats-io/nats.go"
@@ -189,13 +188,10 @@ func TestBackupBetweenBrokers(t *testing.T) {
 		wants[name], archives[name] = describeBackup(t, p.sides[i].conn), takeBackup(t, p.sides[i].conn)
 	}
 	dir := filepath.Join(p.dirs[1], "jetstream", "$G", "streams", "B")
-	for deadline := time.Now().Add(testenv.Patience); ; time.Sleep(time.Millisecond) { // nats-server compresses in the background
-		if block, _ := os.ReadFile(filepath.Join(dir, "msgs", "1.blk")); bytes.HasPrefix(block, []byte("cmp")) {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatal("nats-server does not compress its first block")
-		}
-	}
+	testenv.Eventually(t, "nats-server's compression of its first block", func() bool {
+		block, _ := os.ReadFile(filepath.Join(dir, "msgs", "1.blk"))
+		return bytes.HasPrefix(block, []byte("cmp"))
+	})
 	p.stop()
 	wants["files"], archives["files"] = wants["nats-server"], compress(tarOf(storeFiles(t, dir)))
 	p.start()

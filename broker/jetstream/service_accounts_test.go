@@ -273,9 +273,7 @@ func TestDeliveriesAreStoredOnce(t *testing.T) {
 		}
 	}
 	stored := func() any { return ask(t, nc, "$JS.API.STREAM.INFO.COPY")["state"].(map[string]any)["messages"] }
-	for stored() == 0.0 {
-		time.Sleep(time.Millisecond)
-	}
+	testenv.Eventually(t, "the first copy", func() bool { return stored() != 0.0 })
 	for range 50 { // each request gives the broker time to send more
 		if n := stored(); n != 2.0 {
 			t.Fatalf("%v messages are stored, want 2", n)

@@ -121,9 +121,10 @@ func TestKilledBroker(t *testing.T) {
 		_ = child.Process.Kill()
 		_ = child.Wait()
 		child = startChild(t, port, 0, dir)
-		for nc.FlushTimeout(500*time.Millisecond) != nil { // the new broker must answer; IsConnected can still refer to the old one
-			time.Sleep(time.Millisecond)
-		}
+		// IsConnected can still refer to the old broker.
+		testenv.Eventually(t, "an answer of the new broker", func() bool {
+			return nc.FlushTimeout(500*time.Millisecond) == nil
+		})
 	}
 	for seq, text := range acknowledged {
 		if m, err := stream.GetMsg(ctx, seq); err != nil || string(m.Data) != text {

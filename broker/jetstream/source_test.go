@@ -136,6 +136,7 @@ func TestCopyingTakesSteps(t *testing.T) {
 }
 
 // awaitCopies waits until a stream has n messages.
+// Unlike Eventually, it shows the last state after a timeout.
 func awaitCopies(t *testing.T, nc *nats.Conn, stream string, n int) {
 	t.Helper()
 	for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {

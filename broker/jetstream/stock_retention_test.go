@@ -102,7 +102,7 @@ func (p *brokerPair) worker(name, retention string, all bool) map[string]any {
 }
 
 // waitForSameState waits until both streams have the same messages. nats-server removes messages
-// some time after its answers.
+// some time after its answers, and without an event.
 func (p *brokerPair) waitForSameState(stream string) {
 	var held [2]any
 	for end := time.Now().Add(testenv.Patience); p.differs == ""; time.Sleep(time.Millisecond) {

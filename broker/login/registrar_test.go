@@ -123,15 +123,10 @@ func TestPush(t *testing.T) {
 				t.Fatalf("%s: the connection did not end after %s", broker, end.subject)
 			}
 			// A broker lists a closed connection a moment after the -ERR.
-			for deadline := time.Now().Add(testTimeout); ; time.Sleep(time.Millisecond) {
+			testenv.Eventually(t, broker+": a connection with the reason "+end.reason, func() bool {
 				m := testenv.MustGet[*nats.Msg](t)(admin.Request("$SYS.REQ.SERVER.PING.CONNZ", []byte(`{"state": 1}`), testTimeout))
-				if strings.Contains(string(m.Data), end.reason) {
-					break
-				}
-				if time.Now().After(deadline) {
-					t.Fatalf("%s: no connection with the reason %q in %s", broker, end.reason, m.Data)
-				}
-			}
+				return strings.Contains(string(m.Data), end.reason)
+			})
 		}
 		ask("$SYS.REQ.CLAIMS.LIST", "")
 		ask("$SYS.REQ.CLAIMS.DELETE", removal(a.system))

@@ -17,6 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -136,13 +137,8 @@ func TestBrokenConnectionsAreClosed(t *testing.T) {
 		_ = conn.(*net.TCPConn).SetLinger(0) // the broker's next write fails
 		_ = conn.Close()
 	}
-	deadline := time.Now().Add(testTimeout)
-	for b.NumClients() > 1 || openFiles() > before+clients/4 {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d clients and %d open files are left, %d files were open before", b.NumClients(), openFiles(), before)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	testenv.Eventually(t, "the end of the clients", func() bool { return b.NumClients() <= 1 })
+	testenv.Eventually(t, "closed sockets", func() bool { return openFiles() <= before+clients/4 })
 }
 
 func readFrame(in io.Reader) (ws.OpCode, []byte, error) {

@@ -81,7 +81,7 @@ func (p *tcpPeer) serve(nc net.Conn) {
 			return
 		}
 		if p.rate > 0 {
-			time.Sleep(time.Duration(n) * time.Second / time.Duration(p.rate))
+			time.Sleep(time.Duration(n) * time.Second / time.Duration(p.rate)) // so that data waits in the kernel
 		}
 		p.came.Add(int64(n))
 		select {

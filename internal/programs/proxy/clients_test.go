@@ -108,7 +108,7 @@ func readSlowly(c *rawconn.Conn, pause time.Duration) (n int) {
 	for line, err := c.Line(); err == nil; line, err = c.Line() {
 		if line[0] == 'x' {
 			n += len(line) - 2
-			time.Sleep(pause)
+			time.Sleep(pause) // paces the reader, so that data waits in the kernel
 		}
 	}
 	return n
@@ -189,6 +189,7 @@ func TestSlowClientSlowsOnlyItself(t *testing.T) {
 		for sent.Add(int64(len(chunk))) < 1<<30 && slowServer.Send(chunk) == nil {
 		}
 	})
+	// No event shows that all sockets are full, so this measures the rate until it is zero.
 	for last := int64(-1); last != sent.Load(); time.Sleep(100 * time.Millisecond) {
 		last = sent.Load()
 	}
@@ -239,7 +240,7 @@ func TestSlownessIsNoLoss(t *testing.T) {
 		client, server := s.login(t, p)
 		inBackground(func() {
 			for part := range slices.Chunk([]byte(data), piece) {
-				time.Sleep(pause)
+				time.Sleep(pause) // the rate of the slow link
 				_, _ = server.Write(part)
 			}
 			countLines(server, "")

@@ -104,7 +104,10 @@ func TestDeafWindowHasEveryMissedMessage(t *testing.T) {
 	end := feed(t, b.URL())
 	var windows []connection.Event
 	for range 2 {
-		time.Sleep(100 * time.Millisecond)
+		before := p.Report().Stats.InMessages
+		testenv.Eventually(t, "messages outside of a window", func() bool {
+			return p.Report().Stats.InMessages >= before+20
+		})
 		b.Client("orders").Crash(t)
 		p.events.Next(t, connection.EventLost)
 		b.Client("orders").Heal(t)
@@ -135,7 +138,7 @@ func TestDeafWindowWaitsForLateSubscriptions(t *testing.T) {
 	awaitLine(t, c, "PING")
 	testenv.Must(t, c.Send("PONG\r\n")) // as nats.js, which can answer before it subscribes
 	awaitLine(t, c, "PING")
-	time.Sleep(2 * subscribeTime)
+	time.Sleep(2 * subscribeTime) // the SUB must come after the proxy's timer
 	subscribed := time.Now()
 	testenv.Must(t, c.Send("SUB a 1\r\nPONG\r\n"))
 	inBackground(func() { countLines(c, "") })
@@ -213,7 +216,7 @@ func TestPauseCostsNoMessage(t *testing.T) {
 			defer p.status.mu.Unlock()
 			return p.status.servers.Server == b.URL()
 		})
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond) // the time in which a wrong move would come
 	}
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)

@@ -73,7 +73,7 @@ func TestLateConnectIsAwaited(t *testing.T) {
 	c := rawconn.Dial(t, p.url)
 	awaitLine(t, c, "INFO")
 	testenv.Must(t, c.Send(hello[:5]))
-	time.Sleep(loginPingWait * 3 / 2)
+	time.Sleep(loginPingWait * 3 / 2) // the proxy's timer must fire in the middle of the line
 	testenv.Must(t, c.Send(hello[5:]+"PING\r\n"))
 	answerPings(s.accept(t))
 	p.awaitLog(t, "raw: connected")

@@ -190,12 +190,13 @@ func TestPingNeverLandsInAMessage(t *testing.T) {
 	r := stubRelay(wire.FromClient, &stubConn{in: []byte(stream), nextRead: unlimited}, out)
 	out.midway = func() {
 		r.to.ping()
+		// Lets the PING's goroutine run. It waits for a lock, which synctest.Wait cannot see.
 		time.Sleep(10 * time.Microsecond)
 	}
 	if err := drain(r); err != io.EOF {
 		t.Fatal(err)
 	}
-	r.to.awaitPingWrite()
+	testenv.Eventually(t, "the write of the PING", func() bool { return !r.to.hasWaitingPing() })
 	r.to.closeWrite()
 	rest, hasMessage := strings.CutPrefix(out.String(), pub("a", 8<<20))
 	if !hasMessage || !strings.Contains(rest, "PING") || strings.ReplaceAll(rest, "PING\r\n", "") != pub("b", 100) {
@@ -203,13 +204,11 @@ func TestPingNeverLandsInAMessage(t *testing.T) {
 	}
 }
 
-// awaitPingWrite returns when no PING waits for its write.
-func (p *peer) awaitPingWrite() {
-	for isWaiting := true; isWaiting; time.Sleep(time.Millisecond) {
-		p.mu.Lock()
-		isWaiting = p.waiting != nil
-		p.mu.Unlock()
-	}
+// hasWaitingPing reports whether a PING waits for its write.
+func (p *peer) hasWaitingPing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.waiting != nil
 }
 
 func TestPongWithoutPingIsRelayed(t *testing.T) {
