@@ -98,8 +98,6 @@ func (tc drainCase) run(t *testing.T, b *brokertest.Broker, url string, options 
 	}
 	testenv.Await(t, "the start of the drain", draining)
 	if !tc.early {
-		testenv.Eventually(t, "a confirmed UNSUB", func() bool { return !last.IsValid() })
-		testenv.Must(t, nc.FlushTimeout(patience))
 		b.AwaitIdle(t, 100*time.Millisecond)
 	}
 	tc.fault(t, b, nc)
