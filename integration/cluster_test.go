@@ -1,11 +1,8 @@
 package integration_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -15,69 +12,19 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/heartbeat"
-	"vigil/internal/lab"
-	"vigil/internal/lab/fault"
+	"vigil/integration/internal/cluster"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
 
-// cluster is three nats-servers with routes, each on its own host.
-type cluster []*host
-
-// routePort is the port for routes.
-const routePort = "6222"
-
-func newCluster(t *testing.T) cluster {
+// memberAt returns the member with this URL.
+func memberAt(t *testing.T, c cluster.Cluster, url string) *cluster.Server {
 	t.Helper()
-	needPackets(t)
-	c := make(cluster, 3)
-	routes := make([]string, len(c))
-	for i := range c {
-		site, err := fault.NewSite(fault.PacketsDropped)
-		testenv.Must(t, err)
-		t.Cleanup(func() { testenv.Must(t, site.Close()) })
-		c[i] = &host{broker: lab.NATSServer, mode: fault.PacketsDropped, site: site, addr: site.Addr()}
-		ip, _, err := net.SplitHostPort(site.Addr())
-		testenv.Must(t, err)
-		routes[i] = net.JoinHostPort(ip, routePort)
-	}
-	for i := range c {
-		c[i].routes = strings.Join(append([]string{routes[i]}, slices.Delete(slices.Clone(routes), i, i+1)...), ",")
-		c[i].start(t)
-	}
-	c.awaitRoutes(t)
-	return c
-}
-
-// awaitRoutes waits until every member announces all members.
-func (c cluster) awaitRoutes(t *testing.T) {
-	t.Helper()
-	for _, h := range c {
-		testenv.Eventually(t, "the routes of "+h.addr, func() bool {
-			conn, err := net.DialTimeout("tcp", h.addr, time.Second)
-			if err != nil {
-				return false
-			}
-			defer conn.Close()
-			testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
-			line, err := bufio.NewReader(conn).ReadString('\n')
-			var info struct {
-				ConnectURLs []string `json:"connect_urls"`
-			}
-			return err == nil && json.Unmarshal([]byte(strings.TrimPrefix(line, "INFO ")), &info) == nil &&
-				len(info.ConnectURLs) == len(c)
-		})
-	}
-}
-
-// at returns the member with this URL.
-func (c cluster) at(t *testing.T, url string) *host {
-	t.Helper()
-	for _, h := range c {
-		if h.url() == url {
-			return h
+	for _, s := range c {
+		if s.URL() == url {
+			return s
 		}
 	}
 	t.Fatalf("%s is no member", url)
@@ -91,16 +38,17 @@ func TestClusterNodeVanishes(t *testing.T) {
 	t.Parallel()
 	const within, clients = time.Second, 4
 	samples := testenv.Pick(0, 12, 100)
-	c := newCluster(t)
+	c := cluster.Start(t, cluster.Config{NoLocal: true})
+	c.AwaitAnnounced()
 	beat := heartbeat.Within(within)
 	var listeners []*listener
 	for range clients {
-		l := listen(t, c[0], subscriber.Config{Heartbeat: beat})
+		l := listen(t, &host{addr: c[0].Addr()}, subscriber.Config{Heartbeat: beat})
 		l.collect(t, "numbers", "")
 		listeners = append(listeners, l)
 	}
 	reconnected := make(chan time.Time, 100)
-	stock, err := nats.Connect(c[0].url(), nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1),
+	stock, err := nats.Connect(c[0].URL(), nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1),
 		nats.RetryOnFailedConnect(true),
 		nats.ReconnectHandler(func(*nats.Conn) { reconnected <- time.Now() }))
 	testenv.Must(t, err)
@@ -114,21 +62,22 @@ func TestClusterNodeVanishes(t *testing.T) {
 			url = status.Server
 			return status.State == subscriber.StateConnected
 		})
-		h := c.at(t, url)
-		here := stock.ConnectedUrl() == h.url()
+		h := memberAt(t, c, url)
+		here := stock.ConnectedUrl() == h.URL()
 		var concerned []*listener
 		var places []int
 		for _, l := range listeners {
-			if l.Status().Server == h.url() {
+			if l.Status().Server == h.URL() {
 				concerned, places = append(concerned, l), append(places, l.events.len())
 			}
 		}
-		vanished := h.vanish(t)
+		testenv.Must(t, h.Site.Vanish())
+		vanished := time.Now()
 		for i, l := range concerned {
 			resumed := l.events.awaitDeaf(t, places[i])
 			lost := l.events.await(t, places[i], subscriber.EventLost)
 			ours = append(ours, resumed.ReceivedAt.Sub(vanished))
-			if resumed.Server == h.url() {
+			if resumed.Server == h.URL() {
 				t.Errorf("resumed at the node that vanished: %v", &l.events)
 			}
 			checkCause(t, "a client", lost, subscriber.CauseHostGone)
@@ -136,8 +85,9 @@ func TestClusterNodeVanishes(t *testing.T) {
 		if here {
 			theirs = append(theirs, testenv.Await(t, "nats.go reconnects", reconnected).Sub(vanished))
 		}
-		h.comeBack(t)
-		c.awaitRoutes(t)
+		testenv.Must(t, h.Site.Restore())
+		h.Start()
+		c.AwaitAnnounced()
 	}
 	t.Logf("back after: %d of Vigil's with a bound of %v: %s; %d of nats.go's with 1 s and 2 PINGs: %s",
 		len(ours), beat.Bound(), spread(ours), len(theirs), spread(theirs))
@@ -151,27 +101,6 @@ func spread(d []time.Duration) string {
 	return fmt.Sprintf("min %.3f s, median %.3f s, max %.3f s", d[0].Seconds(), d[len(d)/2].Seconds(), d[len(d)-1].Seconds())
 }
 
-// startMembers starts a cluster in this process. Clients connect to the address host.
-func startMembers(t *testing.T, n int, host string) (members []*server.Server) {
-	t.Helper()
-	for i := range n {
-		o := &server.Options{
-			Host: host, Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, ServerName: fmt.Sprint("n", i),
-			// Without a pool of routes, NumRoutes is the number of connected members.
-			Cluster:          server.ClusterOpts{Name: "vigil", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1},
-			LameDuckDuration: 2 * patience, LameDuckGracePeriod: patience,
-		}
-		if i > 0 {
-			o.Routes = server.RoutesFromStr(fmt.Sprintf("nats-route://%v", members[0].ClusterAddr()))
-		}
-		members = append(members, natsserver.Start(t, *o))
-	}
-	testenv.Eventually(t, "the routes", func() bool {
-		return !slices.ContainsFunc(members, func(s *server.Server) bool { return s.NumRoutes() < n-1 })
-	})
-	return members
-}
-
 // A member of a cluster enters lame duck mode. Its client moves to another member, and misses no message. It gets no
 // message twice, except those that the routes deliver late.
 //
@@ -180,7 +109,8 @@ func startMembers(t *testing.T, n int, host string) (members []*server.Server) {
 // closed its connection.
 func TestClusterLameDuck(t *testing.T) {
 	t.Parallel()
-	members := startMembers(t, 3, "127.0.0.1")
+	o := server.Options{LameDuckDuration: 2 * patience, LameDuckGracePeriod: patience}
+	members := natsserver.StartCluster(t, o, o, o)
 	lame, other := members[0], members[2]
 	h := &host{addr: strings.TrimPrefix(lame.ClientURL(), "nats://")}
 	patient := heartbeat.Within(patience)

@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"testing"
 
+	"github.com/nats-io/nats-server/v2/server"
+
 	"vigil/broker"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // thisHost is the address at which other hosts reach this one.
@@ -73,7 +76,8 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 		site, err := fault.NewSite(fault.PacketsDropped) // it creates the address thisHost
 		testenv.Must(t, err)
 		t.Cleanup(func() { testenv.Must(t, site.Close()) })
-		members := startMembers(t, 3, thisHost)
+		o := server.Options{Host: thisHost}
+		members := natsserver.StartCluster(t, o, o, o)
 		deaf(t, members[1].ClientURL(), "-s", members[0].ClientURL())
 		d, status := diagnose(t, "-s", members[0].ClientURL(), "--probe")
 		found(t, d, status, members[1].Name())

@@ -42,7 +42,7 @@ func newGrowth(t *testing.T) *growth {
 	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(g.hubs.leafURLs("tls://app:secret@"), g.trust()))
 	g.broker, err = jetstream.New(connectTo(t, g.leaf.url), jetstream.WithDefaultTimeout(patience))
 	testenv.Must(t, err)
-	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].addr, nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
+	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].Addr(), nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
 	testenv.Must(t, err)
 	g.hubs.awaitLeaf(t, "leaf")
 	g.hubs.awaitStreams(t)

@@ -14,7 +14,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/lab"
+	"vigil/integration/internal/cluster"
+	"vigil/integration/internal/commands"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
@@ -48,25 +49,23 @@ func TestGrowingPage(t *testing.T) {
 
 	var hubs hubCluster
 	for n := 1; n <= 3; n++ {
-		h := &hub{host: &host{broker: lab.NATSServer, mode: onLoopback}, httpAddr: localize(fmt.Sprint("127.0.0.1:", n))}
+		httpAddr := localize(fmt.Sprint("127.0.0.1:", n))
 		config := localize(strings.ReplaceAll(between("cat > hub$n.conf <<EOF\n", "EOF"), "$n", strconv.Itoa(n)))
-		h.addr, h.env = localize(fmt.Sprint("127.0.0.1:430", n)), []string{hubEnv + "=" + writeConfig(t, config+"http: "+h.httpAddr)}
-		h.start(t)
-		hubs = append(hubs, h)
+		s := cluster.StartFromText(t, config+"http: "+httpAddr)
+		hubs = append(hubs, &hub{Server: s, httpAddr: httpAddr})
 	}
 	config := localize(between("cat > vigil.conf <<EOF\n", "EOF"))
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "vigil.conf"), []byte(config), 0o600))
 	url := localize("nats://127.0.0.1:4222")
 
 	// vigil runs the page's line with a command. It returns the output, unless the line ends with &.
-	built, err := programs()
-	testenv.Must(t, err)
+	path := commands.Path(t, "vigil")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	vigil := func(command string) (string, error) {
 		line, _, _ := strings.Cut(between("\nvigil "+command+" ", "\n"), "#")
 		line, background := strings.CutSuffix(strings.TrimSpace(localize(line)), "&")
-		cmd := exec.CommandContext(ctx, filepath.Join(built, "vigil"), strings.Fields(command+" "+line)...)
+		cmd := exec.CommandContext(ctx, path, strings.Fields(command+" "+line)...)
 		cmd.Dir, cmd.Env = dir, append(withoutOurs(), "XDG_CONFIG_HOME="+dir, "NATS_URL="+url)
 		if !background {
 			out, err := cmd.Output()

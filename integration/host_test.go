@@ -27,9 +27,8 @@ type host struct {
 	env      []string     // more environment variables for the process, such as feedEnv
 	security lab.Security // "" unless the broker requires TLS and a login
 
-	proc   *fault.Process
-	addr   string // host:port that clients dial
-	routes string // for a member of a cluster: the value of routesEnv
+	proc *fault.Process
+	addr string // host:port that clients dial
 
 	mu   sync.Mutex
 	logs []*eventLog // guarded by mu; those of its clients
@@ -108,9 +107,6 @@ func (h *host) start(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	c := brokerCommand(h.broker)
-	if h.routes != "" {
-		c.Env = append(c.Env, routesEnv+"="+h.routes)
-	}
 	c.Env = append(c.Env, h.env...)
 	var err error
 	if h.site != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,36 +15,15 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/lab"
+	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
-
-// hubEnv makes this binary run a nats-server with this configuration file.
-const hubEnv = "VIGIL_INTEGRATION_HUB"
-
-// serveHub runs the process of a hub.
-func serveHub(file string) int {
-	fault.ExitWithParent()
-	o, err := server.ProcessConfigFile(file)
-	var s *server.Server
-	if err == nil {
-		s, err = natsserver.Run(o)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	fmt.Printf("nats://%v\n", s.Addr())
-	s.WaitForShutdown()
-	return 0
-}
 
 // hub is a member of a cluster that accepts leaf nodes.
 type hub struct {
-	*host
-	routeAddr, leafAddr, httpAddr string
+	*cluster.Server
+	leafAddr, httpAddr string
 }
 
 // hubCluster is three nats-servers, each in its own process.
@@ -62,41 +40,22 @@ type hubConfig struct {
 // newHubs starts a cluster. mode is onLoopback, or fault.PacketsDropped for a host for each member.
 func newHubs(t *testing.T, mode fault.Mode, config hubConfig) hubCluster {
 	t.Helper()
-	c := make(hubCluster, 3)
-	var routes []string
-	for i := range c {
-		h := &hub{host: &host{broker: lab.NATSServer, mode: mode}}
-		ip := "127.0.0.1"
-		newAddr := func() string { return net.JoinHostPort(ip, strconv.Itoa(testenv.Port(t))) }
-		h.addr = newAddr()
-		if mode != onLoopback {
-			needPackets(t)
-			site, err := fault.NewSite(mode)
-			testenv.Must(t, err)
-			t.Cleanup(func() { testenv.Must(t, site.Close()) })
-			h.site, h.addr = site, site.Addr()
-			ip, _, err = net.SplitHostPort(h.addr)
-			testenv.Must(t, err)
-		}
-		h.routeAddr, h.leafAddr, h.httpAddr = newAddr(), newAddr(), newAddr()
-		c[i], routes = h, append(routes, `"nats://`+h.routeAddr+`"`)
-	}
+	c := make(hubCluster, cluster.Size)
 	accounts := cmp.Or(config.operator, "accounts { APP { jetstream: enabled, users: [ { user: app, password: secret }, "+config.users+" ] } }")
-	for i, h := range c {
-		text := fmt.Sprintf(`server_name: hub%d, listen: %q, http: %q
-			cluster { name: hubs, listen: %q, routes: [%s], pool_size: -1 }
+	settings := func(i int, s *cluster.Server) string {
+		c[i] = &hub{Server: s, leafAddr: s.NewAddr(), httpAddr: s.NewAddr()}
+		text := fmt.Sprintf(`server_name: hub%d, http: %q
 			leafnodes { listen: %q, authorization { timeout: 60 }, %s }
 			authorization { timeout: 60 }
 			%s
-			%[7]s
-			`, i, h.addr, h.httpAddr, h.routeAddr, strings.Join(routes, ", "), h.leafAddr, config.tls, accounts)
+			%[4]s
+			`, i, c[i].httpAddr, c[i].leafAddr, config.tls, accounts)
 		if config.jetStream {
-			text += fmt.Sprintf("jetstream { store_dir: %q, domain: hub }\n", t.TempDir())
+			text += fmt.Sprintf("jetstream { store_dir: %q, domain: hub }", s.StoreDir())
 		}
-		h.env = []string{hubEnv + "=" + writeConfig(t, text)}
-		h.start(t)
+		return text
 	}
-	c.awaitRoutes(t)
+	cluster.Start(t, cluster.Config{OnLoopback: mode == onLoopback, NoLocal: true, NoPool: true, Settings: settings})
 	return c
 }
 
@@ -120,14 +79,8 @@ func (h *hub) monitor(path string, page any) bool {
 }
 
 // awaitRoutes waits until each member is connected to the others.
-func (c hubCluster) awaitRoutes(t *testing.T) {
-	t.Helper()
-	for _, h := range c {
-		testenv.Eventually(t, "the routes of "+h.addr, func() bool {
-			var page server.Routez
-			return h.monitor("/routez", &page) && page.NumRoutes == len(c)-1
-		})
-	}
+func (c hubCluster) awaitRoutes() {
+	cluster.Cluster{c[0].Server, c[1].Server, c[2].Server}.AwaitRoutes()
 }
 
 // awaitLeaf waits until exactly one hub has a connection from the named leaf node. It returns the index of this hub,

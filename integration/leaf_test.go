@@ -26,13 +26,13 @@ func TestLeafLosesItsHub(t *testing.T) {
 		name       string
 		begin, end func(h *hub) error
 	}{
-		{"hub killed", func(h *hub) error { h.kill(); return nil }, func(h *hub) error { h.start(t); return nil }},
-		{"hub stopped", func(h *hub) error { return h.proc.Freeze() }, func(h *hub) error { return h.proc.Thaw() }},
-		{"line cut", func(h *hub) error { return h.site.Cut(fault.Both) }, func(h *hub) error { return h.site.Mend() }},
+		{"hub killed", func(h *hub) error { h.Process.Kill(); return nil }, func(h *hub) error { h.Start(); return nil }},
+		{"hub stopped", func(h *hub) error { return h.Process.Freeze() }, func(h *hub) error { return h.Process.Thaw() }},
+		{"line cut", func(h *hub) error { return h.Site.Cut(fault.Both) }, func(h *hub) error { return h.Site.Mend() }},
 		{"leaf restarted", func(*hub) error { leaf.restart(t); return nil }, func(*hub) error { return nil }},
 	} {
 		current, _ := hubs.awaitLeaf(t, "leaf")
-		clients := newBothWays(t, atLeaf, connectTo(t, withPassword+hubs[(current+1)%len(hubs)].addr))
+		clients := newBothWays(t, atLeaf, connectTo(t, withPassword+hubs[(current+1)%len(hubs)].Addr()))
 		clients.await(t)
 		testenv.Must(t, tc.begin(hubs[current]))
 		began := time.Now()
@@ -40,7 +40,7 @@ func TestLeafLosesItsHub(t *testing.T) {
 		clients.await(t)
 		t.Logf("requests work again after %.2f s", time.Since(began).Seconds())
 		testenv.Must(t, tc.end(hubs[current]))
-		hubs.awaitRoutes(t)
+		hubs.awaitRoutes()
 	}
 }
 
@@ -72,7 +72,7 @@ func TestLeafWithCredentials(t *testing.T) {
 		encode(jwt.NewOperatorClaims(operatorName), operator), accountName, encode(jwt.NewAccountClaims(accountName), operator))})
 	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs("nats://"), fmt.Sprintf("credentials: %q", creds)))
 	for _, h := range hubs {
-		newBothWays(t, connectTo(t, leaf.url), connectTo(t, h.addr, nats.UserCredentials(creds))).await(t)
+		newBothWays(t, connectTo(t, leaf.url), connectTo(t, h.Addr(), nats.UserCredentials(creds))).await(t)
 	}
 }
 
@@ -84,14 +84,12 @@ func TestLeafOnASlowLine(t *testing.T) {
 	hubs := newHubs(t, fault.PacketsDropped, hubConfig{})
 	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs(withPassword)))
 	current, port := hubs.awaitLeaf(t, "leaf")
-	atLeaf, atHub := connectTo(t, leaf.url), connectTo(t, withPassword+hubs[current].addr)
+	atLeaf, atHub := connectTo(t, leaf.url), connectTo(t, withPassword+hubs[current].Addr())
 	received, err := atHub.SubscribeSync("bulk")
 	testenv.Must(t, err)
 	newBothWays(t, atLeaf, atHub).await(t) // its subscriptions follow the one above
 
-	host, err := hubs[current].site.Host()
-	testenv.Must(t, err)
-	testenv.Must(t, host.Impair(fault.ToHost, fault.Impairment{Rate: 800_000, Queue: 30_000}))
+	testenv.Must(t, hubs[current].Host.Impair(fault.ToHost, fault.Impairment{Rate: 800_000, Queue: 30_000}))
 	began, data := time.Now(), make([]byte, size)
 	for n := range uint32(messages) {
 		binary.BigEndian.PutUint32(data, n)

@@ -13,6 +13,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"vigil/integration/internal/cluster"
+	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
@@ -22,9 +24,6 @@ import (
 
 // brokerEnv makes this binary run the broker with this name.
 const brokerEnv = "VIGIL_INTEGRATION_BROKER"
-
-// routesEnv makes that broker a member of a cluster. The value has the addresses for routes, its own first.
-const routesEnv = "VIGIL_INTEGRATION_ROUTES"
 
 // feedEnv makes the broker's process also publish numbers to this subject. So no network fault affects the publisher.
 // With ":1000" at the end, the messages have 1000 bytes.
@@ -38,9 +37,7 @@ var natsJSErr error
 
 func TestMain(m *testing.M) {
 	testenv.Play(lab.Commands())
-	if file := os.Getenv(hubEnv); file != "" {
-		os.Exit(serveHub(file))
-	}
+	cluster.Play()
 	if name := os.Getenv(brokerEnv); name != "" {
 		os.Exit(serve(name))
 	}
@@ -59,9 +56,6 @@ func TestMain(m *testing.M) {
 // serve runs the process that brokerCommand starts.
 func serve(name string) int {
 	o := lab.ServeOptions{Store: os.Getenv(storeEnv)}
-	if routes := strings.Split(os.Getenv(routesEnv), ","); len(routes) > 1 {
-		o.Cluster, o.Routes = routes[0], routes[1:]
-	}
 	files, secure := strings.CutPrefix(name, secureBroker+"\n")
 	var trust *tls.Config // for the clients in this process; nil for plain text
 	err := error(nil)
@@ -118,10 +112,7 @@ func run(m *testing.M) int {
 	testenv.SideBySide(testenv.Pick(40, 32, 16))
 	before := descriptors()
 	status := m.Run()
-	if err := removePrograms(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		status = max(status, 1)
-	}
+	commands.Remove()
 	if status == 0 {
 		if err := nothingLeft(before); err != nil {
 			fmt.Fprintln(os.Stderr, "FAIL:", err)

@@ -27,7 +27,7 @@ func (g *growth) startMove(t *testing.T, args ...string) *program {
 }
 
 func (g *growth) moveArgs(args ...string) []string {
-	return append([]string{"move", "--server", g.leaf.url, "--to", "tls://" + g.hubs[1].addr, "--to-tlsca", g.caFile,
+	return append([]string{"move", "--server", g.leaf.url, "--to", "tls://" + g.hubs[1].Addr(), "--to-tlsca", g.caFile,
 		"--to-user", "app", "--to-password", "secret", "--within", "relaxed", "--max-pause", "2m", "--timeout", "2m"}, args...)
 }
 
@@ -107,7 +107,7 @@ func (g *growth) moveOptions(t *testing.T) move.Options {
 		return p
 	}
 	return move.Options{
-		Broker: connect(g.leaf.url, publisher.Config{}), Cluster: connect(withPassword+g.hubs[2].addr, publisher.Config{TLS: trust}),
+		Broker: connect(g.leaf.url, publisher.Config{}), Cluster: connect(withPassword+g.hubs[2].Addr(), publisher.Config{TLS: trust}),
 		Replicas: 3, Timeout: patience, MaxPause: patience, Print: func(_, line string) { t.Log(line) },
 	}
 }

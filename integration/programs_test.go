@@ -3,7 +3,6 @@ package integration_test
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -11,35 +10,11 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
-	// The programs are built offline. This import makes sure that their modules are in the cache.
-	_ "vigil/internal/programs/cli"
+	"vigil/integration/internal/commands"
 	"vigil/internal/testsupport/testenv"
 )
-
-// programs builds Vigil's programs into a directory, which removePrograms removes.
-var programs = sync.OnceValues(func() (dir string, err error) {
-	dir, err = os.MkdirTemp("", "vigil-integration-")
-	if err != nil {
-		return "", err
-	}
-	built = dir
-	// Without version control information: that needs git, and git needs a home directory. Without debug
-	// information: the linker then needs half the time.
-	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir+string(filepath.Separator), "vigil/cmd/vigil", "vigil/cmd/vigil-lab")
-	build.Env = withoutOurs()
-	if out, err := build.CombinedOutput(); err != nil {
-		return dir, fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return dir, nil
-})
-
-// built is the directory of the programs. It is set before they are built.
-var built string
-
-func removePrograms() error { return os.RemoveAll(built) }
 
 // program is a running program of Vigil, started as users start it.
 type program struct {
@@ -59,12 +34,11 @@ func start(t *testing.T, stdin io.Reader, name string, args ...string) *program 
 func startOn(t *testing.T, terminal *os.File, stdin io.Reader, name string, args ...string) *program {
 	t.Helper()
 	testenv.NeedAll(t) // linking the programs takes seconds
-	dir, err := programs()
-	testenv.Must(t, err)
+	path := commands.Path(t, name)
 	p := &program{ended: make(chan struct{})}
-	p.cmd = exec.Command(filepath.Join(dir, name), args...)
+	p.cmd = exec.Command(path, args...)
 	// Without the contexts of the user who runs the tests.
-	p.cmd.Env, p.cmd.Stdin = append(withoutOurs(), "XDG_CONFIG_HOME="+dir), stdin
+	p.cmd.Env, p.cmd.Stdin = append(withoutOurs(), "XDG_CONFIG_HOME="+filepath.Dir(path)), stdin
 	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.err
 	if terminal != nil {
 		p.cmd.Stdout, p.cmd.Stderr = terminal, terminal

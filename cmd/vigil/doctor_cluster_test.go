@@ -13,11 +13,10 @@ import (
 // A nats-server that is in the routes of another one has stopped.
 func TestDoctorMissesServer(t *testing.T) {
 	t.Parallel()
-	cluster := server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1}
-	seed := natsserver.Start(t, server.Options{ServerName: "seed", Cluster: cluster})
+	monitored := server.Options{HTTPHost: "127.0.0.1", HTTPPort: server.RANDOM_PORT}
+	servers := natsserver.StartCluster(t, server.Options{}, monitored)
+	seed, other := servers[0], servers[1]
 	address := seed.ClusterAddr().String()
-	other := natsserver.Start(t, server.Options{ServerName: "other", Cluster: cluster, Routes: server.RoutesFromStr("nats://" + address),
-		HTTPHost: "127.0.0.1", HTTPPort: server.RANDOM_PORT})
 	report := func(routes int) string {
 		testenv.Eventually(t, "the number of routes", func() bool { return other.NumRoutes() == routes })
 		c := start(t, nil, "", "doctor", "orders", "--monitor", other.MonitorAddr().String())

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"go.uber.org/goleak"
 
+	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
@@ -30,6 +31,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	status := m.Run()
+	commands.Remove()
 	if err := removeModules(); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
 		status = 1

@@ -6,12 +6,12 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/integration/internal/commands"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -73,13 +73,9 @@ func jsClient(dir, options string) func(t testing.TB, url, subject string, got f
 func TestJavaScriptTest(t *testing.T) {
 	testenv.NeedAll(t)
 	dir := needModules(t)
-	vigil := filepath.Join(t.TempDir(), "vigil")
+	vigil := commands.Path(t, "vigil")
 	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	defer cancel()
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-o", vigil, "vigil/cmd/vigil")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
 	node := exec.CommandContext(ctx, "node", "--test", "testbroker.mjs")
 	node.Dir, node.Env = dir, append(os.Environ(), "VIGIL="+vigil)
 	out, err := node.CombinedOutput()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -77,10 +78,10 @@ type client struct {
 }
 
 // startClients starts a program for each library, each with a proxy of its own.
-func startClients(t *testing.T, c *cluster, tasks ...string) (clients []*client) {
+func startClients(t *testing.T, c cluster.Cluster, tasks ...string) (clients []*client) {
 	t.Helper()
 	for _, l := range installedLibraries(t) {
-		s := startSidecar(t, c.urls())
+		s := startSidecar(t, urlsOf(c))
 		clients = append(clients, startClient(t, l, s, s.url, tasks))
 	}
 	return clients

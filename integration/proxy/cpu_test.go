@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -58,7 +59,7 @@ const burstSize, burstsPerRound = 10_000, 50
 // relays. Each iteration runs all three in turn. The results are nanoseconds for a message, and the proxy's ratios to the
 // relays. The goal is a ratio of at most 2.
 func BenchmarkCPU(b *testing.B) {
-	serverURL := start(b, fault.Command{Args: []string{"server", fmt.Sprintf("127.0.0.1:%d", testenv.Port(b))}}).URL()
+	serverURL := cluster.StartSingle(b, cluster.Config{OnLoopback: true, NoLocal: true, Settings: serverSettings}).URL()
 	type relay struct {
 		name, url string
 		pid       int

@@ -28,13 +28,16 @@ import (
 	"os"
 	"testing"
 
+	"vigil/integration/internal/cluster"
+	"vigil/integration/internal/commands"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
 	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {
-	testenv.Play(map[string]func([]string) error{"server": beServer, "client": beGoClient, "relay": beRelay})
+	cluster.Play()
+	testenv.Play(map[string]func([]string) error{"client": beGoClient, "relay": beRelay})
 	testenv.SideBySide(4)
 	if testenv.All() {
 		_, _ = natsjs.Install(context.Background()) // npm has no network after RunIsolated; the tests report an error
@@ -46,6 +49,7 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		defer os.RemoveAll(programDir)
+		defer commands.Remove()
 		return testenv.Run(m)
 	}))
 }

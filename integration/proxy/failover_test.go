@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/integration/internal/cluster"
 	"vigil/internal/client/lines"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
@@ -20,7 +21,7 @@ var (
 )
 
 // startAllFlows returns when all flows of all clients pass the first server.
-func startAllFlows(t *testing.T) (*cluster, *partner, []*client) {
+func startAllFlows(t *testing.T) (cluster.Cluster, *partner, []*client) {
 	t.Helper()
 	servers := startCluster(t, true)
 	p := startPartner(t, servers)
@@ -38,13 +39,13 @@ func TestPowerLoss(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	servers, p, clients := startAllFlows(t)
-	testenv.Must(t, servers.sites[0].Vanish())
+	testenv.Must(t, servers[0].Site.Vanish())
 	lostAt := time.Now()
 	for _, c := range clients {
 		t.Run(c.name, func(t *testing.T) {
 			resumed := c.awaitResume(t, lostAt)
 			c.awaitFlows(t, resumed.DeafTo, allFlows...)
-			if resumed.Server == servers.url(0) || resumed.DeafFrom.After(lostAt) {
+			if resumed.Server == servers[0].URL() || resumed.DeafFrom.After(lostAt) {
 				t.Errorf("the first server lost power at %v, but the log has %+v", lostAt, resumed)
 			}
 			c.checkOrder(t, coreFlows...)
@@ -64,12 +65,12 @@ func TestLameDuck(t *testing.T) {
 	t.Parallel()
 	servers, p, clients := startAllFlows(t)
 	began := time.Now()
-	testenv.Must(t, servers.processes[0].Terminate())
+	testenv.Must(t, servers[0].Process.Terminate())
 	for _, c := range clients {
 		t.Run(c.name, func(t *testing.T) {
 			resumed := c.awaitResume(t, began)
 			c.awaitFlows(t, resumed.DeafTo, allFlows...)
-			if resumed.Server == servers.url(0) || resumed.Cause != connection.CauseLameDuck.String() {
+			if resumed.Server == servers[0].URL() || resumed.Cause != connection.CauseLameDuck.String() {
 				t.Errorf("the first server is in lame duck mode, but the log has %+v", resumed)
 			}
 			c.checkOrder(t, feed, replies, responses) // messages through the new server can overtake those through the old one
@@ -94,17 +95,18 @@ func TestNoServer(t *testing.T) {
 	for _, c := range clients {
 		c.awaitFlows(t, time.Time{}, coreFlows...)
 	}
-	for _, site := range servers.sites {
-		testenv.Must(t, site.Cut(fault.Both))
+	for _, s := range servers {
+		testenv.Must(t, s.Site.Cut(fault.Both))
 	}
 	lostAt := time.Now()
 	p.stop()
 	time.Sleep(3 * lines.MaxSearch)
-	for _, site := range servers.sites {
-		testenv.Must(t, site.Restore())
+	for _, s := range servers {
+		testenv.Must(t, s.Site.Restore())
 	}
 	backAt := time.Now()
-	servers.startServers(t)
+	servers.Start()
+	servers.AwaitAnnounced(login)
 	p.resume(t, servers)
 	p.serve(t, clients)
 	servedAt := time.Now()

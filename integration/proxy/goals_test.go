@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -32,7 +33,7 @@ type goal struct {
 	tasks []string
 	limit float64
 	// measure causes a fault, and returns a value for each client.
-	measure func(*testing.T, *cluster, *partner, []*client) []float64
+	measure func(*testing.T, cluster.Cluster, *partner, []*client) []float64
 	format  func(float64) string
 }
 
@@ -66,7 +67,7 @@ func (g goal) run(t *testing.T, hasProxy bool) (lines []string) {
 				clients = startClients(t, servers, g.tasks...)
 			} else {
 				for _, l := range installedLibraries(t) { // they learn the other servers from the first one
-					clients = append(clients, startClient(t, l, nil, servers.url(0), g.tasks))
+					clients = append(clients, startClient(t, l, nil, servers[0].URL(), g.tasks))
 				}
 			}
 			for _, c := range clients {
@@ -97,11 +98,11 @@ func (g goal) run(t *testing.T, hasProxy bool) (lines []string) {
 }
 
 // measureRecovery returns the seconds from a power loss until each client receives a message that was sent after it.
-func measureRecovery(t *testing.T, servers *cluster, p *partner, clients []*client) (seconds []float64) {
+func measureRecovery(t *testing.T, servers cluster.Cluster, p *partner, clients []*client) (seconds []float64) {
 	lostAt := time.Now()
-	testenv.Must(t, servers.sites[0].Cut(fault.Both))
+	testenv.Must(t, servers[0].Site.Cut(fault.Both))
 	lastBefore := p.last(feed).n
-	testenv.Must(t, servers.sites[0].Vanish())
+	testenv.Must(t, servers[0].Site.Vanish())
 	for _, c := range clients {
 		c.await(t, "the feed", func() bool { return c.last(feed).n > lastBefore || time.Since(lostAt) > recoveryLimit })
 		took, all := recoveryLimit, c.messages(feed)
@@ -114,7 +115,7 @@ func measureRecovery(t *testing.T, servers *cluster, p *partner, clients []*clie
 }
 
 // measureRecoveryInFlood first checks that the clients really publish about 5 MB a second each.
-func measureRecoveryInFlood(t *testing.T, servers *cluster, p *partner, clients []*client) []float64 {
+func measureRecoveryInFlood(t *testing.T, servers cluster.Cluster, p *partner, clients []*client) []float64 {
 	var bytes atomic.Int64
 	began := time.Now()
 	sub, err := p.nc.Subscribe("flood", func(m *nats.Msg) { bytes.Add(int64(len(m.Data))) })
@@ -135,8 +136,8 @@ func formatRecovery(seconds float64) string {
 }
 
 // measurePause returns how many messages each client misses because its server pauses.
-func measurePause(t *testing.T, servers *cluster, p *partner, clients []*client) (counts []float64) {
-	testenv.Must(t, servers.processes[0].Pause(pauseTime))
+func measurePause(t *testing.T, servers cluster.Cluster, p *partner, clients []*client) (counts []float64) {
+	testenv.Must(t, servers[0].Process.Pause(pauseTime))
 	end := time.Now().Add(warmUp) // the proxy might still close the connection after the pause
 	for _, c := range clients {
 		c.awaitFlows(t, end, feed)

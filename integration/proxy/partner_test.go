@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/integration/internal/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -31,7 +32,7 @@ type partner struct {
 }
 
 // startPartner starts the feed.
-func startPartner(t *testing.T, c *cluster) *partner {
+func startPartner(t *testing.T, c cluster.Cluster) *partner {
 	t.Helper()
 	p := new(partner)
 	p.resume(t, c)
@@ -46,9 +47,9 @@ func (p *partner) stop() {
 }
 
 // resume connects, and continues the feed. Call it again only after stop.
-func (p *partner) resume(t *testing.T, c *cluster) {
+func (p *partner) resume(t *testing.T, c cluster.Cluster) {
 	t.Helper()
-	p.nc = connect(t, c.url(1))
+	p.nc = connect(t, c[1].URL())
 	p.ctx, p.cancel = context.WithCancel(t.Context())
 	t.Cleanup(p.stop)
 	before := p.last(feed).n

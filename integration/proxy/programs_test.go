@@ -10,14 +10,13 @@ import (
 	"sync"
 	"testing"
 
-	// vigil is built offline. This import makes sure that its modules are in the cache.
+	"vigil/integration/internal/commands"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	_ "vigil/internal/programs/cli"
 	"vigil/internal/testsupport/testenv"
 )
 
-// programDir has the programs that the tests have built.
+// programDir has the client programs that the tests have built.
 var programDir string
 
 // library is a NATS client.
@@ -71,20 +70,14 @@ func buildC() (fault.Command, error) {
 	return fault.Command{Path: path}, run("cc", "-Wall", "-pthread", "-o", path, "testdata/client.c", "-lnats")
 }
 
-// buildVigil returns the path of the program vigil.
-var buildVigil = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(programDir, "vigil")
-	return path, run("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path, "vigil/cmd/vigil")
-})
-
-// buildPrograms builds all programs side by side. Their errors are kept for their next use.
-func buildPrograms() {
+// buildPrograms builds all programs side by side. The clients' errors are kept for their next use.
+func buildPrograms(t *testing.T) {
 	var building sync.WaitGroup
-	building.Go(func() { _, _ = buildVigil() })
+	defer building.Wait()
 	for _, l := range libraries {
 		building.Go(func() { _, _ = l.program() })
 	}
-	building.Wait()
+	commands.Path(t, "vigil")
 }
 
 func run(name string, args ...string) error {

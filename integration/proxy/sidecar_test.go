@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/integration/internal/commands"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -55,7 +56,7 @@ func startSidecar(t testing.TB, servers string) *sidecar {
 	t.Helper()
 	s := new(sidecar)
 	s.Process = start(t, fault.Command{
-		Path: testenv.MustGet[string](t)(buildVigil()), Args: []string{"proxy", "--server", servers, "--listen", "0", "--json"},
+		Path: commands.Path(t, "vigil"), Args: []string{"proxy", "--server", servers, "--listen", "0", "--json"},
 		Stderr: &lineWriter{handle: s.addLine},
 	})
 	var listening event

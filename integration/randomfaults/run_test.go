@@ -88,7 +88,7 @@ func newRun(t *testing.T, s schedule) *run {
 		ca = pki.New(t)
 		r.tls = ca.Client()
 	}
-	r.servers = cluster.StartWithTLS(t, "", ca)
+	r.servers = cluster.Start(t, cluster.Config{CA: ca})
 	r.start = time.Now()
 	t.Cleanup(r.printTranscript)
 	for i, server := range r.servers {

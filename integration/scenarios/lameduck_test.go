@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"net/url"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -54,17 +54,16 @@ func (s *service) lead(nodes ...string) {
 // defaultGrace is the default of lame_duck_grace_period in nats-server. The waits of the clients are chosen for it.
 const defaultGrace = server.DEFAULT_LAME_DUCK_GRACE_PERIOD
 
-// restarting starts a nats-server with lame duck mode, and with routes to others. In that mode, it serves its clients
-// for the time grace.
-func restarting(t *testing.T, where netip.AddrPort, grace time.Duration, routes ...*server.Server) *server.Server {
-	t.Helper()
-	return natsServer(t, where, func(o *server.Options) {
-		o.LameDuckGracePeriod, o.LameDuckDuration = grace, grace+time.Second
-		o.Cluster = server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1, NoAdvertise: true}
-		for _, r := range routes {
-			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: r.ClusterAddr().String()})
-		}
-	})
+// restarting returns the options of a nats-server that announces no other servers. In lame duck mode, it serves its
+// clients for the time grace.
+func restarting(where netip.AddrPort, grace time.Duration) server.Options {
+	return server.Options{
+		Host:                where.Addr().String(),
+		Port:                int(where.Port()),
+		LameDuckGracePeriod: grace,
+		LameDuckDuration:    grace + time.Second,
+		Cluster:             server.ClusterOpts{NoAdvertise: true},
+	}
 }
 
 // A server enters lame duck mode. The subscriber moves to another one before the server ends, and misses no message,
@@ -75,8 +74,9 @@ func TestLameDuckBehindAService(t *testing.T) {
 	for _, back := range []int{0, 1, 4} {
 		t.Run(fmt.Sprintf("%d times back", back), func(t *testing.T) {
 			t.Parallel()
-			old := restarting(t, local, defaultGrace)
-			other := restarting(t, local, defaultGrace, old)
+			o := restarting(local, defaultGrace)
+			servers := natsserver.StartCluster(t, o, o)
+			old, other := servers[0], servers[1]
 			way := newService(t, old.Addr().String())
 			s, events := connectSubscriber(t, "nats://"+way.addr, subscriber.Config{})
 			got := make(chan uint64, 1<<16)
@@ -145,7 +145,7 @@ func TestOnlyNodeRestarts(t *testing.T) {
 	t.Parallel()
 	testenv.NeedAll(t) // the server needs some seconds to stop
 	where := netip.AddrPortFrom(address(t), freePort(t))
-	node := restarting(t, where, 3*time.Second)
+	node := natsserver.StartCluster(t, restarting(where, 3*time.Second))[0]
 	way := newService(t, where.String())
 	s, events := connectSubscriber(t, "nats://"+way.addr, subscriber.Config{})
 	got := make(chan bool, 9)
@@ -154,7 +154,7 @@ func TestOnlyNodeRestarts(t *testing.T) {
 	testenv.Must(t, s.Flush(withTimeout(t)))
 	node.LameDuckShutdown()
 	node.WaitForShutdown()
-	node = restarting(t, where, 3*time.Second)
+	node = natsserver.StartCluster(t, restarting(where, 3*time.Second))[0]
 	events.Next(t, connection.EventResumed)
 	p, _ := connectPublisher(t, node.ClientURL(), publisher.Config{})
 	testenv.Must(t, p.Publish(context.Background(), "n", nil))

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -44,9 +43,8 @@ type node struct {
 func cluster(t *testing.T, ca *pki.Authority, nodes ...node) (all []secured) {
 	t.Helper()
 	group := label(t)
-	var routes []*url.URL
-	var announced []string
-	for i, n := range nodes {
+	var options []server.Options
+	for _, n := range nodes {
 		ip, port := address(t), freePort(t)
 		if n.host == "" {
 			n.host = ip.String()
@@ -58,35 +56,25 @@ func cluster(t *testing.T, ca *pki.Authority, nodes ...node) (all []secured) {
 				n.names[k] = ip.String()
 			}
 		}
-		where := net.JoinHostPort(n.host, fmt.Sprint(port))
-		s := natsServer(t, netip.AddrPortFrom(ip, port), func(o *server.Options) {
-			o.ServerName = fmt.Sprintf("%s-%d", group, i+1)
-			o.TLS, o.TLSConfig, o.TLSTimeout = true, ca.Server(n.names...), patience.Seconds()
-			o.ClientAdvertise = where
-			o.Cluster = server.ClusterOpts{Name: group, Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1}
-			o.Routes = routes
+		options = append(options, server.Options{
+			Host:            ip.String(),
+			Port:            int(port),
+			ClientAdvertise: net.JoinHostPort(n.host, fmt.Sprint(port)),
+			Cluster:         server.ClusterOpts{Name: group},
+			TLS:             true,
+			TLSConfig:       ca.Server(n.names...),
+			TLSTimeout:      patience.Seconds(),
 		})
-		routes = append(routes, &url.URL{Scheme: "nats-route", Host: s.ClusterAddr().String()})
-		announced = append(announced, where)
-		all = append(all, secured{s, n.host, port})
+		all = append(all, secured{host: n.host, port: port})
 	}
-	look := time.NewTicker(5 * time.Millisecond)
-	defer look.Stop()
-	for over := time.Now().Add(patience); ; <-look.C {
-		info := greeting(t, all[0].Addr().String())
-		known := 0
-		for _, where := range announced {
-			if strings.Contains(info, where) {
-				known++
-			}
-		}
-		if known == len(nodes) {
-			return all
-		}
-		if time.Now().After(over) {
-			t.Fatalf("the first node announces %s, want %v", info, announced)
-		}
+	for i, s := range natsserver.StartCluster(t, options...) {
+		all[i].Server = s
+		where := options[i].ClientAdvertise
+		testenv.Eventually(t, "the first server announces "+where, func() bool {
+			return strings.Contains(greeting(t, all[0].Addr().String()), where)
+		})
 	}
+	return all
 }
 
 // greeting returns the INFO of a server.

@@ -32,7 +32,7 @@ type trial struct {
 
 // measure applies one fault after the other to a new cluster.
 func measure(t *testing.T, s setting, link fault.Impairment) []value {
-	r := &trial{t: t, servers: cluster.Start(t, s.cluster)}
+	r := &trial{t: t, servers: cluster.Start(t, cluster.Config{RouteSettings: s.cluster})}
 	for _, server := range r.servers {
 		testenv.Must(t, server.Host.SetTCPRetries(s.tcpRetries))
 	}

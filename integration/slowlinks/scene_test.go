@@ -67,7 +67,7 @@ func newScene(t *testing.T, sockets bool, shape shape, load load) *scene {
 
 // startServer starts a nats-server. If it is the first, the far client connects to it.
 func (s *scene) startServer(o server.Options) *server.Server {
-	o.WriteDeadline = time.Hour // nats-server counts the time for all queued data, not the time without progress
+	o.WriteDeadline = writeDeadline
 	o.Host, o.Port, o.DontListen = "127.0.0.1", server.RANDOM_PORT, s.network != nil
 	if o.JetStream {
 		o.StoreDir, o.JetStreamMaxMemory, o.JetStreamMaxStore = s.t.TempDir(), 64<<20, 64<<20

@@ -15,15 +15,18 @@ import (
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
+
+// writeDeadline is long, because nats-server counts the time for all queued data, not the time without progress.
+const writeDeadline = time.Hour
 
 // cluster starts two servers with a fast route, and returns their URLs by way of two links.
 func (s *scene) cluster() (firstURL, secondURL string) {
-	options := server.ClusterOpts{Name: "far", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1}
-	first := s.startServer(server.Options{Cluster: options})
-	second := s.startServer(server.Options{Cluster: options, Routes: server.RoutesFromStr("nats://" + first.ClusterAddr().String())})
-	testenv.Eventually(s.t, "the route", func() bool { return first.NumRoutes() > 0 && second.NumRoutes() > 0 })
-	return s.linkTo(first), s.linkTo(second)
+	o := server.Options{WriteDeadline: writeDeadline}
+	servers := natsserver.StartCluster(s.t, o, o)
+	s.far = s.connectDirectly(servers[0])
+	return s.linkTo(servers[0]), s.linkTo(servers[1])
 }
 
 // uncompressed keeps nats-server from compressing a leaf connection: the messages would take no time.

@@ -40,8 +40,8 @@ func newScene(t *testing.T, kind clientKind, congestionControl string) *scene {
 		cfg.CAFile = ca.WriteCA()
 	}
 	s := &scene{t: t, interval: 10 * time.Millisecond}
-	s.first = cluster.StartSingle(t, ca)
-	s.second = cluster.StartSingle(t, ca)
+	s.first = cluster.StartSingle(t, cluster.Config{CA: ca})
+	s.second = cluster.StartSingle(t, cluster.Config{CA: ca})
 	for _, server := range []*cluster.Server{s.first, s.second} {
 		setCongestionControl(t, server.Host.Addr(), congestionControl)
 		s.listen(server)

@@ -31,8 +31,8 @@ const (
 // runs all clients in turn, at the same cluster. The publisher's server is neither the main nor the second one, so both
 // copies of a message pass a route. The results are nanoseconds for a message, and their ratios to those of nats.go.
 func BenchmarkReceiveCPU(b *testing.B) {
-	servers := startServerProcesses(b, "", "")
-	nc, err := nats.Connect(servers[2].url, nats.Timeout(testenv.Patience), nats.NoReconnect())
+	servers := startServerProcesses(b, "")
+	nc, err := nats.Connect(servers[2].URL(), nats.Timeout(testenv.Patience), nats.NoReconnect())
 	testenv.Must(b, err)
 	defer nc.Close()
 	for _, l := range []load{{"paced", 150_000, 50_000}, {"flat-out", 2_000_000, 0}} {
@@ -42,7 +42,7 @@ func BenchmarkReceiveCPU(b *testing.B) {
 			for b.Loop() {
 				for i := range clients {
 					name := clients[(i+rounds)%len(clients)] // no client is always the first
-					cpu[name] += l.measure(b, nc, counterConfig{Client: name, URLs: servers[0].url + "," + servers[1].url})
+					cpu[name] += l.measure(b, nc, counterConfig{Client: name, URLs: servers[0].URL() + "," + servers[1].URL()})
 				}
 				rounds++
 			}
@@ -59,12 +59,12 @@ func BenchmarkReceiveCPU(b *testing.B) {
 
 // BenchmarkManySubscriptions measures the CPU time until subscriptions of the guard are protected, and while they are idle.
 func BenchmarkManySubscriptions(b *testing.B) {
-	servers := startServerProcesses(b, "", "")
+	servers := startServerProcesses(b, "")
 	const idleTime = 3 * time.Second
 	start, idle := make(map[int]time.Duration), make(map[int]time.Duration)
 	for b.Loop() {
 		for _, n := range []int{1000, 10_000} {
-			nc, err := nats.Connect(servers[0].url, nats.Timeout(testenv.Patience), guard.Option(guard.Config{}))
+			nc, err := nats.Connect(servers[0].URL(), nats.Timeout(testenv.Patience), guard.Option(guard.Config{}))
 			testenv.Must(b, err)
 			before := settledCPU()
 			for i := range n {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"testing"
 
+	processes "vigil/integration/internal/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -20,6 +21,7 @@ import (
 var roles = map[string]func(args []string) error{}
 
 func TestMain(m *testing.M) {
+	processes.Play()
 	testenv.Play(roles)
 	testenv.SideBySide(16)
 	os.Exit(testenv.Run(m))

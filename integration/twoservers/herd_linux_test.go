@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -45,14 +44,18 @@ func TestHerd(t *testing.T) {
 func checkHerd(t *testing.T, noSecondLine bool) {
 	ca := pki.New(t)
 	certFile, keyFile := ca.Write(ca.Issue("127.0.0.1"))
-	servers, caFile := startServerProcesses(t, certFile, keyFile), ca.WriteCA()
+	caFile := ca.WriteCA()
+	// These timeouts are nats-server's defaults. Other tests have longer ones.
+	servers := startServerProcesses(t, fmt.Sprintf(`
+		tls { cert_file: %q, key_file: %q, timeout: 2 }
+		authorization { timeout: 3 }`, certFile, keyFile))
 	bystanders := startProcess[int, crowdStats](t, "crowd", crowdConfig{
-		URLs: []string{servers[1].url, servers[2].url}, Clients: 2 * bystandersPerServer, CAFile: caFile, NoSecondLine: noSecondLine,
+		URLs: []string{servers[1].URL(), servers[2].URL()}, Clients: 2 * bystandersPerServer, CAFile: caFile, NoSecondLine: noSecondLine,
 	})
 	herd := startProcess[int, crowdStats](t, "crowd", crowdConfig{
-		URLs: []string{servers[0].url}, Clients: *herdSize, CAFile: caFile, NoSecondLine: noSecondLine,
+		URLs: []string{servers[0].URL()}, Clients: *herdSize, CAFile: caFile, NoSecondLine: noSecondLine,
 	})
-	nc, err := nats.Connect(servers[2].url, nats.Secure(ca.Client()), nats.Timeout(testenv.Patience), nats.NoReconnect())
+	nc, err := nats.Connect(servers[2].URL(), nats.Secure(ca.Client()), nats.Timeout(testenv.Patience), nats.NoReconnect())
 	testenv.Must(t, err)
 	defer nc.Close()
 
@@ -71,7 +74,7 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 		t.Logf("the messages of %v have arrived after %v", d, time.Since(began).Round(time.Millisecond))
 		return ofHerd, ofBystanders
 	}
-	logins := func() uint64 { return servers[1].stats().Logins + servers[2].stats().Logins }
+	logins := func() uint64 { return servers[1].State().Logins + servers[2].State().Logins }
 
 	play(3 * time.Second) // the clients learn the usual gap between messages
 	ofHerd, ofBystanders := play(3 * time.Second)
@@ -82,14 +85,9 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 	var pause sync.WaitGroup
 	defer pause.Wait()
 	pause.Go(func() {
-		for _, step := range []struct {
-			after  time.Duration
-			signal syscall.Signal
-		}{{2 * time.Second, syscall.SIGSTOP}, {herdPause, syscall.SIGCONT}} {
-			time.Sleep(step.after)
-			if err := servers[0].cmd.Process.Signal(step.signal); err != nil {
-				t.Error(err)
-			}
+		time.Sleep(2 * time.Second) // the pause begins while the load runs
+		if err := servers[0].Process.Pause(herdPause); err != nil {
+			t.Error(err)
 		}
 	})
 	ofHerd, ofBystanders = play(12 * time.Second)

@@ -1,7 +1,6 @@
 package twoservers_test
 
 import (
-	"syscall"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -16,11 +15,11 @@ import (
 func TestPausedServerReadsWhatWasPublished(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	servers := startServerProcesses(t, "", "")
-	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(servers[2].url, nats.Timeout(testenv.Patience)))
+	servers := startServerProcesses(t, "")
+	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(servers[2].URL(), nats.Timeout(testenv.Patience)))
 	t.Cleanup(nc.Close)
 	witness := listen(t, nc, "numbers", "")
-	cl := (&cluster{t: t}).connect(servers[0].url, subscriber.Config{PausedWait: -1})
+	cl := (&cluster{t: t}).connect(servers[0].URL(), subscriber.Config{PausedWait: -1})
 	cl.subscribe("numbers")
 	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.From(cl.Subscriber))
 	ready := listen(t, nc, "ready", "")
@@ -28,12 +27,12 @@ func TestPausedServerReadsWhatWasPublished(t *testing.T) {
 		return pub.Publish(patient(t), "ready", payload(0, 8)) == nil && len(ready.received()) > 0
 	})
 
-	testenv.Must(t, servers[0].cmd.Process.Signal(syscall.SIGSTOP))
+	testenv.Must(t, servers[0].Process.Freeze())
 	const last = 499
 	for n := range last + 1 {
 		testenv.Must(t, pub.Publish(patient(t), "numbers", payload(n, 1000)))
 	}
-	cl.awaitEvent(subscriber.EventResumed, func(e subscriber.Event) bool { return e.Server != servers[0].url })
-	testenv.Must(t, servers[0].cmd.Process.Signal(syscall.SIGCONT))
+	cl.awaitEvent(subscriber.EventResumed, func(e subscriber.Event) bool { return e.Server != servers[0].URL() })
+	testenv.Must(t, servers[0].Process.Thaw())
 	witness.wantEachOnce(last)
 }

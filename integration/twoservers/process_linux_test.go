@@ -1,23 +1,21 @@
 package twoservers_test
 
 import (
-	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"syscall"
 	"testing"
 
-	"github.com/nats-io/nats-server/v2/server"
-
+	processes "vigil/integration/internal/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 
 func init() {
-	roles["server"], roles["crowd"], roles["counter"] = role(beServer), role(beCrowd), role(beCounter)
+	roles["crowd"] = role(beCrowd)
+	roles["counter"] = role(beCounter)
 }
 
 // role makes a program out of start. Its argument is a configuration in JSON. When start has returned, the program writes
@@ -92,67 +90,12 @@ func (p *process[Request, Answer]) kill() {
 	p.cmd.Wait()
 }
 
-type serverConfig struct {
-	Port, ClusterPort int
-	Routes            string
-	CertFile, KeyFile string // empty without TLS
-}
-
-type serverStats struct {
-	Peers  int
-	Logins uint64 // the connections that clients have opened
-}
-
-// beServer runs a nats-server with its default timeouts.
-func beServer(cfg serverConfig) (func(struct{}) (serverStats, error), error) {
-	o := &server.Options{Host: "127.0.0.1", Port: cfg.Port, NoSigs: true, NoLog: true, Routes: server.RoutesFromStr(cfg.Routes)}
-	o.Cluster = server.ClusterOpts{Name: "twoservers", Host: "127.0.0.1", Port: cfg.ClusterPort}
-	if cfg.CertFile != "" {
-		cert, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile)
-		if err != nil {
-			return nil, err
-		}
-		o.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}}
-	}
-	s, err := server.NewServer(o)
-	if err != nil {
-		return nil, err
-	}
-	s.Start()
-	if !s.ReadyForConnections(testenv.Patience) {
-		return nil, errors.New("nats-server does not start")
-	}
-	return func(struct{}) (serverStats, error) {
-		v, err := s.Varz(nil)
-		if err != nil {
-			return serverStats{}, err
-		}
-		return serverStats{Peers: v.Remotes, Logins: v.TotalConnections}, nil
-	}, nil
-}
-
-// serverProcess is a nats-server in a process of its own.
-type serverProcess struct {
-	*process[struct{}, serverStats]
-	url string
-}
-
-func (s serverProcess) stats() serverStats { return s.call(struct{}{}) }
-
-// startServerProcesses starts a cluster of three. Without TLS, the names of the files are empty.
-func startServerProcesses(t testing.TB, certFile, keyFile string) (servers [3]serverProcess) {
+// startServerProcesses starts a cluster in which each server is a process. All get the same settings.
+func startServerProcesses(t testing.TB, settings string) processes.Cluster {
 	t.Helper()
-	var clusterPorts [3]int
-	for i := range clusterPorts {
-		clusterPorts[i] = testenv.Port(t)
-	}
-	for i := range servers {
-		cfg := serverConfig{Port: testenv.Port(t), ClusterPort: clusterPorts[i], CertFile: certFile, KeyFile: keyFile}
-		cfg.Routes = fmt.Sprintf("nats-route://127.0.0.1:%d", clusterPorts[0])
-		servers[i] = serverProcess{startProcess[struct{}, serverStats](t, "server", cfg), fmt.Sprintf("nats://127.0.0.1:%d", cfg.Port)}
-	}
-	for _, s := range servers {
-		testenv.Eventually(t, "the routes", func() bool { return s.stats().Peers == len(servers)-1 })
-	}
-	return servers
+	return processes.Start(t, processes.Config{
+		OnLoopback: true,
+		NoLocal:    true,
+		Settings:   func(int, *processes.Server) string { return settings },
+	})
 }

@@ -16,7 +16,7 @@ import (
 // BenchmarkPublishCPU measures the price of the take-back, for messages of 128 bytes. The clients take turns often, so that
 // a noisy machine slows all alike.
 func BenchmarkPublishCPU(b *testing.B) {
-	url, data := startServerProcesses(b, "", "")[0].url, payload(0, 128)
+	url, data := startServerProcesses(b, "")[0].URL(), payload(0, 128)
 	withNATS := func(options ...nats.Option) func(int) {
 		nc, err := nats.Connect(url, options...)
 		testenv.Must(b, err)

@@ -1,11 +1,16 @@
-// Package cluster runs nats-server processes for a test, each on a host of package fault.
+// Package cluster runs nats-server processes for a test, by default each on a host of package fault. If a test needs no
+// fault of a host or a process, natsserver.StartCluster is cheaper.
 package cluster
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -21,20 +26,44 @@ import (
 const (
 	// Size is the number of servers.
 	Size = 3
-	// ClientPort is the port of each server for clients.
+	// ClientPort is the port for clients of a server on a host.
 	ClientPort = 4222
-	// RoutePort is the port of each server for the other servers.
+	// RoutePort is the port for routes of a server on a host.
 	RoutePort = 6222
 
-	// routesPerPeer is nats-server's default: a pool of three, and one for the system account.
-	routesPerPeer = 4
+	// pooledRoutes is nats-server's default for each peer: a pool of three, and one for the system account.
+	pooledRoutes = 4
 )
+
+// Play runs a server, and exits, if this process was started as one. Call it first in TestMain, or use Main.
+func Play() { testenv.Play(map[string]func([]string) error{serveCommand: serve}) }
 
 // Main is the TestMain of a package that starts clusters. parallel is the default of the flag -parallel.
 func Main(m *testing.M, parallel int) {
-	testenv.Play(map[string]func([]string) error{serveCommand: serve})
+	Play()
 	testenv.SideBySide(parallel)
 	os.Exit(fault.RunIsolated(func() int { return testenv.Run(m) }))
+}
+
+// Config describes the servers.
+type Config struct {
+	// OnLoopback runs the servers at 127.0.0.1. They need no namespaces then, but their network cannot fail.
+	OnLoopback bool
+	// CA makes the servers require TLS from clients, and issues their certificates.
+	CA *pki.Authority
+	// NoLocal leaves out Server.Local, which has no login.
+	NoLocal bool
+	// Settings returns additions to the configuration file of server i. Give a server a name only if it needs one: after a
+	// power loss, the others refuse the same name until its old routes have ended.
+	Settings func(i int, s *Server) string
+
+	// RouteSettings is added to the block "cluster" of each configuration.
+	RouteSettings string
+	// NoPool gives each pair of servers a single route.
+	NoPool bool
+	// Unlisted is the number of servers, from the first one on, that no list of routes names. JetStream expects as many
+	// members as that list has, so it must leave out the servers without JetStream.
+	Unlisted int
 }
 
 // Cluster has the servers. Call its methods, and theirs, from the goroutine of the test.
@@ -42,96 +71,182 @@ type Cluster [Size]*Server
 
 // Server is a nats-server and its host.
 type Server struct {
-	Host    *fault.Host
+	Site    *fault.Site    // nil on loopback
+	Host    *fault.Host    // of Site
 	Process *fault.Process // replaced by Start
 	// Local is a client on the server's own host: faults of the network do not separate the two. It reconnects after a
 	// restart, and buffers nothing meanwhile. It needs no TLS.
 	Local *nats.Conn
 
-	t   *testing.T
-	dir string
+	t          testing.TB
+	cfg        Config
+	dir        string
+	ip         string
+	clientPort int
+	routePort  int
 }
 
-// Start starts a cluster, which ends with the test. settings is added to the block "cluster" of each configuration.
-func Start(t *testing.T, settings string) Cluster {
+// Start starts a cluster, which ends with the test.
+func Start(t testing.TB, cfg Config) (c Cluster) {
 	t.Helper()
-	return StartWithTLS(t, settings, nil)
-}
-
-// StartWithTLS is like Start, but the servers require TLS from clients, with certificates from ca. A nil ca means no TLS.
-func StartWithTLS(t *testing.T, settings string, ca *pki.Authority) (c Cluster) {
-	t.Helper()
-	var routes []string
 	for i := range c {
-		c[i] = newServer(t)
-		routes = append(routes, fmt.Sprintf(`"nats://%s:%d"`, c[i].Host.Addr(), RoutePort))
+		c[i] = newServer(t, cfg)
 	}
-	// The servers have no names. After a power loss, the others would refuse the same name until its old routes have ended.
-	for _, s := range c {
-		s.startFirst(ca, fmt.Sprintf(`
-			cluster {
-				name: test
-				listen: "%s:%d"
-				routes: [%s]
-				%s
-			}`, s.Host.Addr(), RoutePort, strings.Join(routes, ","), settings))
+	for i, s := range c {
+		s.writeConfig(s.settings(i) + s.clusterBlock(c[cfg.Unlisted:]))
 	}
-	c.AwaitRoutes()
+	c.Start()
 	return c
 }
 
-// StartSingle starts a server that is in no cluster. ca is as for StartWithTLS.
-func StartSingle(t *testing.T, ca *pki.Authority) *Server {
+// StartSingle starts a server that is in no cluster.
+func StartSingle(t testing.TB, cfg Config) *Server {
 	t.Helper()
-	s := newServer(t)
-	s.startFirst(ca, "")
+	s := newServer(t, cfg)
+	s.writeConfig(s.settings(0))
+	s.Start()
 	return s
 }
 
-// startFirst writes the configuration, starts the server, and connects Local.
-func (s *Server) startFirst(ca *pki.Authority, clusterBlock string) {
-	config := fmt.Sprintf("listen: %q\n%s\n", s.Addr(), clusterBlock)
-	if ca != nil {
-		certFile, keyFile := ca.Write(ca.Issue(s.Host.Addr().String()))
-		config += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", certFile, keyFile)
-	}
-	testenv.Must(s.t, os.WriteFile(s.dir+configFile, []byte(config), 0o600))
+// StartFromText starts a server with a complete configuration, in which it must listen at 127.0.0.1.
+func StartFromText(t testing.TB, config string) *Server {
+	t.Helper()
+	s := newServer(t, Config{OnLoopback: true, NoLocal: true})
+	s.writeConfig(config)
 	s.Start()
-	s.connectLocal()
+	_, addr, _ := strings.Cut(s.Process.URL(), "://")
+	s.clientPort = int(netip.MustParseAddrPort(addr).Port())
+	return s
 }
 
-func newServer(t *testing.T) *Server {
-	site, err := fault.NewSite(fault.PacketsDropped)
-	testenv.NeedHosts(t, err)
-	t.Cleanup(func() { site.Close() })
-	host, err := site.Host()
-	testenv.Must(t, err)
+func newServer(t testing.TB, cfg Config) *Server {
 	dir, err := os.MkdirTemp("", "cluster") // t.TempDir can be too long for the path of a socket
 	testenv.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	return &Server{Host: host, t: t, dir: dir}
+	s := &Server{t: t, cfg: cfg, dir: dir}
+	if cfg.OnLoopback {
+		s.ip = "127.0.0.1"
+		s.clientPort = testenv.Port(t)
+		s.routePort = testenv.Port(t)
+		return s
+	}
+	s.Site, err = fault.NewSite(fault.PacketsDropped)
+	testenv.NeedHosts(t, err)
+	t.Cleanup(func() { testenv.Must(t, s.Site.Close()) })
+	s.Host, err = s.Site.Host()
+	testenv.Must(t, err)
+	s.ip = s.Host.Addr().String()
+	s.clientPort = ClientPort
+	s.routePort = RoutePort
+	return s
 }
 
-// AwaitRoutes waits until all routes exist, and messages pass between all servers.
+// settings returns the configuration of server i, without the block "cluster".
+func (s *Server) settings(i int) string {
+	text := fmt.Sprintf("listen: %q\n", s.Addr())
+	if ca := s.cfg.CA; ca != nil {
+		certFile, keyFile := ca.Write(ca.Issue(s.ip))
+		text += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", certFile, keyFile)
+	}
+	if s.cfg.Settings != nil {
+		text += s.cfg.Settings(i, s)
+	}
+	return text
+}
+
+func (s *Server) clusterBlock(listed []*Server) string {
+	var routes []string
+	for _, peer := range listed {
+		routes = append(routes, strconv.Quote("nats://"+peer.addrAt(peer.routePort)))
+	}
+	settings := s.cfg.RouteSettings
+	if s.cfg.NoPool {
+		settings += "\npool_size: -1"
+	}
+	return fmt.Sprintf(`
+		cluster {
+			name: test
+			listen: %q
+			routes: [%s]
+			%s
+		}`, s.addrAt(s.routePort), strings.Join(routes, ","), settings)
+}
+
+func (s *Server) writeConfig(text string) {
+	testenv.Must(s.t, os.WriteFile(s.dir+configFile, []byte(text), 0o600))
+}
+
+// Start starts all processes, and waits for the routes. The previous processes must have ended.
+func (c Cluster) Start() {
+	// Unlisted servers come last: a route to a server that has not started waits 1 s for its next attempt.
+	for _, s := range slices.Backward(c[:]) {
+		s.Start()
+	}
+	c.AwaitRoutes()
+}
+
+// AwaitRoutes waits until all routes exist, and messages pass between the Local clients, if there are any.
 func (c Cluster) AwaitRoutes() {
 	for i, s := range c {
 		next := c[(i+1)%Size]
+		routes := Size - 1
+		if !s.cfg.NoPool {
+			routes *= pooledRoutes
+		}
 		testenv.Eventually(s.t, "the routes of "+s.URL(), func() bool {
-			_, err := s.Local.Request(next.echoSubject(), nil, time.Second)
-			return err == nil && len(s.State().Routes) >= (Size-1)*routesPerPeer // routes to a dead process may remain
+			if s.Local != nil {
+				if _, err := s.Local.Request(next.echoSubject(), nil, time.Second); err != nil {
+					return false
+				}
+			}
+			return len(s.State().Routes) >= routes // routes to a dead process may remain
+		})
+	}
+}
+
+// AwaitAnnounced waits until each server announces all servers to a new client with these options.
+func (c Cluster) AwaitAnnounced(options ...nats.Option) {
+	for _, s := range c {
+		testenv.Eventually(s.t, "the servers that "+s.URL()+" announces", func() bool {
+			nc, err := natsserver.Connect(s.URL(), options...)
+			if err != nil {
+				return false
+			}
+			defer nc.Close()
+			return len(nc.Servers()) == Size
 		})
 	}
 }
 
 // Start starts the server's process. The previous one must have ended.
 func (s *Server) Start() {
+	ctx, cancel := context.WithTimeout(s.t.Context(), testenv.Patience)
+	defer cancel()
+	command := fault.Command{Args: []string{serveCommand, s.dir}}
 	var err error
-	s.Process, err = fault.StartProcess(s.t.Context(), fault.Command{Args: []string{serveCommand, s.dir}, Host: s.Host})
-	testenv.Must(s.t, err)
+	if s.Site != nil {
+		s.Process, err = s.Site.Start(ctx, command)
+		testenv.Must(s.t, err)
+	} else {
+		s.Process, err = fault.StartProcess(ctx, command)
+		testenv.Must(s.t, err)
+		s.t.Cleanup(s.Process.Kill)
+	}
+	if s.Local == nil && !s.cfg.NoLocal {
+		s.connectLocal()
+	}
 }
 
 // Addr returns the host and the port for clients.
-func (s *Server) Addr() string { return fmt.Sprintf("%s:%d", s.Host.Addr(), ClientPort) }
+func (s *Server) Addr() string { return s.addrAt(s.clientPort) }
+
+// NewAddr returns the host and a free port, for another listener of the server.
+func (s *Server) NewAddr() string { return s.addrAt(testenv.Port(s.t)) }
+
+func (s *Server) addrAt(port int) string { return fmt.Sprintf("%s:%d", s.ip, port) }
+
+// StoreDir returns a directory for streams. It is removed after the server has ended.
+func (s *Server) StoreDir() string { return s.dir + "/store" }
 
 // URL returns the URL for clients.
 func (s *Server) URL() string { return "nats://" + s.Addr() }
@@ -145,7 +260,7 @@ func (s *Server) State() (state State) {
 	return state
 }
 
-func (s *Server) echoSubject() string { return "echo." + s.Host.Addr().String() }
+func (s *Server) echoSubject() string { return "echo." + s.Addr() }
 
 func (s *Server) connectLocal() {
 	var err error

@@ -29,6 +29,7 @@ const (
 type State struct {
 	Routes  []uint64 // their IDs, which a process uses only once
 	Clients []string // their names
+	Logins  uint64   // the connections that clients have opened since the start
 }
 
 // serve runs a nats-server until its process is killed. The argument is its directory. SIGTERM begins lame duck mode.
@@ -103,7 +104,11 @@ func writeState(w io.Writer, s *server.Server) {
 	if err != nil {
 		return
 	}
-	var state State
+	general, err := s.Varz(nil)
+	if err != nil {
+		return
+	}
+	state := State{Logins: general.TotalConnections}
 	for _, r := range routes.Routes {
 		state.Routes = append(state.Routes, r.Rid)
 	}

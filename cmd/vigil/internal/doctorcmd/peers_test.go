@@ -46,9 +46,8 @@ func expectOfPair(t *testing.T, next func() doctor.Report, status doctor.Level, 
 // startPairWith starts a cluster of n1 and n2. Their configurations must have the accounts.
 func startPairWith(t *testing.T, first, second string) (n1, n2 *server.Server) {
 	t.Helper()
-	const block = "\ncluster {name: c, listen: \"127.0.0.1:-1\", pool_size: -1, routes: [%s]}"
-	n1 = startServer(t, "n1", first+fmt.Sprintf(block, ""))
-	return n1, startServer(t, "n2", second+fmt.Sprintf(block, fmt.Sprintf(`"nats://%s"`, n1.ClusterAddr())))
+	servers := natsserver.StartCluster(t, *serverOptions(t, "n1", first), *serverOptions(t, "n2", second))
+	return servers[0], servers[1]
 }
 
 // The doctor and the subscriber use n2. The password is in the URL, and has a comma.

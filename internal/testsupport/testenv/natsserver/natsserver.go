@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"testing"
 	"time"
@@ -30,6 +31,29 @@ func Start(t testing.TB, o server.Options) *server.Server {
 	testenv.Must(t, err)
 	t.Cleanup(func() { Stop(s) })
 	return s
+}
+
+// StartCluster calls Start with each of the options, and waits until each pair of servers has its one route. It sets the
+// routes and their listeners. By default, the cluster has the name "c", and its servers are n1, n2 and so on.
+// For servers behind proxies that make faults, use natstest.StartCluster.
+func StartCluster(t testing.TB, options ...server.Options) (servers []*server.Server) {
+	t.Helper()
+	for i, o := range options {
+		o.ServerName = cmp.Or(o.ServerName, fmt.Sprint("n", i+1))
+		o.Cluster.Name = cmp.Or(o.Cluster.Name, "c")
+		o.Cluster.Host = "127.0.0.1"
+		o.Cluster.Port = server.RANDOM_PORT
+		o.Cluster.PoolSize = -1
+		o.Routes = nil
+		for _, earlier := range servers {
+			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: earlier.ClusterAddr().String()})
+		}
+		servers = append(servers, Start(t, o))
+	}
+	for _, s := range servers {
+		testenv.Eventually(t, "the routes of "+s.Name(), func() bool { return s.NumRoutes() == len(servers)-1 })
+	}
+	return servers
 }
 
 // Run starts a nats-server without a log, and waits until it accepts clients. It is for processes that a test starts.
