@@ -90,6 +90,14 @@ func (l *listener) collect(t *testing.T, pattern, queue string) *numbers {
 	return l.collectWith(t, pattern, subscriber.Queue(queue))
 }
 
+// awaitHeartbeat waits until an idle connection receives data, which can only belong to the heartbeat.
+func (l *listener) awaitHeartbeat(t *testing.T) {
+	t.Helper()
+	testenv.Must(t, l.Flush(t.Context()))
+	before := l.Stats().Connection.InBytes
+	testenv.Eventually(t, "a heartbeat", func() bool { return l.Stats().Connection.InBytes > before })
+}
+
 // collectWith subscribes with options, and records the numbers that arrive.
 func (l *listener) collectWith(t *testing.T, pattern string, options ...subscriber.Option) *numbers {
 	t.Helper()

@@ -41,7 +41,7 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 		// The handler may have one of the ten messages. The reader waits until half of the queue is free.
 		testenv.Eventually(t, "the connection is held", func() bool { return s.Pending() >= 9 })
 		held := time.Now()
-		sleep(t, 4*beat.Bound())
+		time.Sleep(4 * beat.Bound()) // long enough for a false alarm
 		for _, kind := range []subscriber.EventKind{subscriber.EventSuspect, subscriber.EventLost} {
 			for _, e := range l.events.All(kind) {
 				if e.ReceivedAt.After(held) {
@@ -52,7 +52,7 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 
 		place := l.events.len()
 		vanished := h.vanish(t)
-		sleep(t, 2*beat.Bound()) // the client may detect the loss even now, because its PINGs are not acknowledged
+		time.Sleep(2 * beat.Bound()) // the client may detect the loss even now, because its PINGs are not acknowledged
 		close(gate)
 		lost := l.events.await(t, place, subscriber.EventLost)
 		if !lost.Loss.Cause.Stale() {

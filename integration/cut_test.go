@@ -25,7 +25,7 @@ func TestCutAndRepair(t *testing.T) {
 		got.await(t, 100)
 		for _, dir := range []fault.Direction{fault.Both, fault.ToHost, fault.FromHost} {
 			testenv.Must(t, h.site.Cut(dir))
-			sleep(t, 300*time.Millisecond)
+			time.Sleep(300 * time.Millisecond) // the length of the fault
 			testenv.Must(t, h.site.Mend())
 			got.await(t, f.next()+200)
 		}

@@ -42,7 +42,7 @@ func TestFirstMessageAfterTheReturn(t *testing.T) {
 							place := l.events.len()
 							h.vanish(t)
 							l.events.await(t, place, subscriber.EventLost)
-							sleep(t, time.Duration(k)*777*time.Millisecond) // so that the host returns at any point of an attempt
+							time.Sleep(time.Duration(k) * 777 * time.Millisecond) // so that the host returns at any point of an attempt
 							select {
 							case <-heard: // from before the fault
 							default:

@@ -136,7 +136,7 @@ func (g *growth) newWriter(t *testing.T, stream string, messages uint64) *writer
 	// Ends with ctx; check and the cleanup wait for it.
 	go func() {
 		defer close(w.ended)
-		for n, last := messages+1, time.Now(); ctx.Err() == nil; time.Sleep(numberInterval) {
+		for n, last := messages+1, time.Now(); ctx.Err() == nil; time.Sleep(numberInterval) { // paces the load
 			attempt, cancel := context.WithTimeout(ctx, time.Second)
 			ack, err := g.broker.PublishMsg(attempt, numbered(stream, n), jetstream.WithRetryAttempts(0))
 			cancel()

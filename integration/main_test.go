@@ -99,7 +99,7 @@ func feedFromWithin(addr, subject string, trust *tls.Config) {
 			fmt.Fprintln(os.Stderr, "feed:", err)
 			return
 		}
-		time.Sleep(numberInterval)
+		time.Sleep(numberInterval) // paces the load
 	}
 }
 
@@ -156,17 +156,4 @@ func withoutOurs() []string {
 		}
 	}
 	return env
-}
-
-// sleep waits for d, or fails the test if it ends first. Use it only if the time itself is part of the test, such as
-// the length of a fault.
-func sleep(t *testing.T, d time.Duration) {
-	t.Helper()
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-t.Context().Done():
-		t.Fatal(t.Context().Err())
-	}
 }

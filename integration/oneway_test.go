@@ -40,7 +40,7 @@ func TestCutFromTheBroker(t *testing.T) {
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
 		l := listen(t, h, subscriber.Config{NoStandby: true}) // so that it connects again
-		sleep(t, time.Second)                                 // so that both have received data
+		l.awaitHeartbeat(t)                                   // so that both have received data
 		h.beginFault()
 		testenv.Must(t, h.site.Cut(fault.FromHost))
 		lost := l.events.await(t, 0, subscriber.EventLost)

@@ -64,9 +64,9 @@ func TestClientIsPaused(t *testing.T) {
 				t.Parallel()
 				h := newHost(t, mode, broker)
 				idle, told := startClient(t, h)
-				sleep(t, time.Second)
+				time.Sleep(time.Second) // the pause begins while the heartbeat runs
 				testenv.Must(t, idle.Pause(pause))
-				sleep(t, 2*heartbeat.Default().Bound())
+				time.Sleep(2 * heartbeat.Default().Bound()) // long enough for a false alarm
 				if n := told.count("lost"); n > 0 {
 					t.Errorf("%d losses:\n%s", n, told)
 				}
@@ -81,11 +81,11 @@ func TestBrokerVanishesDuringAPause(t *testing.T) {
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
 		client, told := startClient(t, h)
-		sleep(t, time.Second)
+		time.Sleep(time.Second) // the pause begins while the heartbeat runs
 		testenv.Must(t, client.Freeze())
-		sleep(t, 500*time.Millisecond)
+		time.Sleep(500 * time.Millisecond) // the host vanishes in the middle of the pause
 		h.vanish(t)
-		sleep(t, 3*time.Second)
+		time.Sleep(3 * time.Second) // the rest of the pause
 		testenv.Must(t, client.Thaw())
 		resumed := time.Now()
 		told.awaitLine(t, 0, "lost", "stale")
@@ -105,7 +105,7 @@ func TestClientIsStarved(t *testing.T) {
 			testenv.NeedPrivilege(t, unsupported)
 		}
 		testenv.Must(t, err)
-		sleep(t, length)
+		time.Sleep(length) // the length of the fault
 		testenv.Must(t, starved.End())
 		if n := told.count("lost"); n > 0 {
 			t.Errorf("%d losses in %v:\n%s", n, length, told)

@@ -146,7 +146,7 @@ func TestConfirmedIsStored(t *testing.T) {
 		}
 	}()
 	for range testenv.Pick(2, 3, 50) {
-		sleep(t, time.Duration(rand.N(500))*time.Millisecond)
+		time.Sleep(time.Duration(rand.N(500)) * time.Millisecond) // the fault comes at any point of the flow
 		here := l.events.len()
 		h.vanish(t)
 		l.events.await(t, here, subscriber.EventLost)
@@ -251,7 +251,7 @@ func TestReplayOutlivesTheProgram(t *testing.T) {
 			total++
 		}
 		testenv.Eventually(t, "the program has handled some", func() bool { return len(lines()) >= enough })
-		sleep(t, time.Duration(rand.N(20))*time.Millisecond)
+		time.Sleep(time.Duration(rand.N(20)) * time.Millisecond) // the kill comes at any point of the program's work
 		p.Kill()
 		p = start()
 	}

@@ -49,7 +49,7 @@ func testCrashMissesNothing(t *testing.T, h *host, trust *tls.Config) {
 
 	h.vanish(t)
 	lastPong := f.events.await(t, 0, publisher.EventLost).Loss.Evidence.LastHeard
-	sleep(t, time.Until(lastPong.Add(5*time.Second)))
+	time.Sleep(time.Until(lastPong.Add(5 * time.Second))) // the length of the fault
 	h.comeBack(t)
 	sendsAt := f.events.awaitDeaf(t, 0).At.Add(documentedWait)
 	for _, got := range received {

@@ -55,7 +55,7 @@ func TestRouterForgetsTheConnection(t *testing.T) {
 		h, router := newRouted(t, broker)
 		l := listen(t, h, subscriber.Config{})
 		got := l.collect(t, "numbers", "")
-		sleep(t, 500*time.Millisecond)
+		l.awaitHeartbeat(t)
 		h.beginFault()
 		testenv.Must(t, router.Evict())
 		lost := l.events.await(t, 0, subscriber.EventLost)
@@ -81,9 +81,9 @@ func TestUnreachableIsAHint(t *testing.T) {
 		// It sends data often. Its bound is long, because a slow machine may restore the route late.
 		patient := listen(t, h, subscriber.Config{Heartbeat: heartbeat.Config{Idle: 100 * time.Millisecond, Interval: patience, Probes: 1}})
 		for range testenv.Pick(1, 3, 3) {
-			sleep(t, 300*time.Millisecond)
+			time.Sleep(300 * time.Millisecond) // the time between two faults
 			testenv.Must(t, router.Reject(fault.ToHost))
-			sleep(t, 600*time.Millisecond)
+			time.Sleep(600 * time.Millisecond) // the length of the fault
 			testenv.Must(t, router.Reject(0))
 			testenv.Must(t, patient.Flush(t.Context()))
 		}

@@ -37,7 +37,7 @@ func TestServerPauseCostsNoMessage(t *testing.T) {
 			all["plain"].await(t, 100)
 			freeze(t, h)
 			l.events.await(t, 0, subscriber.EventLost)
-			sleep(t, serverPause/2)
+			time.Sleep(serverPause / 2) // the fault continues after its detection
 			testenv.Must(t, h.proc.Thaw())
 			if e := l.events.await(t, 0, subscriber.EventResumed); e.Deaf() != 0 {
 				t.Errorf("event %v", e.Event)
@@ -76,7 +76,7 @@ func TestReplayOverAServerPause(t *testing.T) {
 			if n == all/3 {
 				_ = h.proc.Pause(serverPause)
 			}
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Millisecond) // paces the load
 		}
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

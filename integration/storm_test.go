@@ -124,7 +124,7 @@ func (h *herd) storm(t *testing.T, broker *host) (memory uint64) {
 		h.missed = len(h.back)
 	})
 	broker.proc.Kill()
-	sleep(t, stormAway)
+	time.Sleep(stormAway) // the length of the fault
 	broker.start(t)
 	up := time.Now()
 	if !h.reached(t, func() bool { return h.missed == 0 }) {

@@ -65,11 +65,11 @@ func TestDoctorFollowsMessages(t *testing.T) {
 	}
 	connect(here, "svc", "quote.tea", "app.news")
 	connect(there, "app", "far")
-	for app := connect(here, "app", "orders"); ; time.Sleep(10 * time.Millisecond) { // until the gateway works
-		if _, err := app.Request("far", nil, time.Second); err == nil {
-			break
-		}
-	}
+	requester := connect(here, "app", "orders")
+	testenv.Eventually(t, "a reply through the gateway", func() bool {
+		_, err := requester.Request("far", nil, time.Second)
+		return err == nil
+	})
 
 	monitor := []string{"--monitor=http://" + here.MonitorAddr().String(), "--account=APP"}
 	admin := []string{"-s", here.ClientURL(), "--user=admin", "--password=p", "--account=APP", "--timeout=60s"}

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
@@ -107,15 +109,10 @@ func TestReloadFiles(t *testing.T) {
 		if err := r.cmd.Process.Signal(s); err != nil {
 			t.Fatal(err)
 		}
-		for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+		testenv.Eventually(t, fmt.Sprintf("%q in %s", want, log), func() bool {
 			got, err := os.ReadFile(filepath.Join(dir, log))
-			if err == nil && strings.Contains(string(got), want) {
-				return
-			}
-			if time.Now().After(end) {
-				t.Fatalf("%s has %q, %v, want %q", log, got, err, want)
-			}
-		}
+			return err == nil && strings.Contains(string(got), want)
+		})
 	}
 	signal(syscall.SIGHUP, "log2", "Reloaded server configuration")
 	for pattern, want := range map[string]int{"pid?": 2, "1/*": 0, "2/*.ports": 1} {

@@ -106,7 +106,7 @@ func TestBrokerStandsStill(t *testing.T) {
 	each(t, func(t *testing.T, _ *fault.Site, start func() *fault.Process, c *clientGroup, subs []*subscriber.Subscriber) {
 		bound := heartbeat.Default().Bound()
 		testenv.Must(t, c.broker.Freeze())
-		time.Sleep(bound + bound/2)
+		time.Sleep(bound + bound/2) // the length of the fault
 		testenv.Must(t, c.broker.Thaw())
 		for _, s := range subs {
 			testenv.Must(t, s.Flush(t.Context()))

@@ -100,7 +100,7 @@ func TestNoServer(t *testing.T) {
 	}
 	lostAt := time.Now()
 	p.stop()
-	time.Sleep(3 * lines.MaxSearch)
+	time.Sleep(3 * lines.MaxSearch) // the length of the fault
 	for _, s := range servers {
 		testenv.Must(t, s.Site.Restore())
 	}

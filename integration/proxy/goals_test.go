@@ -120,7 +120,7 @@ func measureRecoveryInFlood(t *testing.T, servers cluster.Cluster, p *partner, c
 	began := time.Now()
 	sub, err := p.nc.Subscribe("flood", func(m *nats.Msg) { bytes.Add(int64(len(m.Data))) })
 	testenv.Must(t, err)
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // the length of the measurement
 	testenv.Must(t, sub.Unsubscribe())
 	if rate := float64(bytes.Load()) / time.Since(began).Seconds() / float64(len(clients)); rate < 4e6 {
 		t.Errorf("each client publishes only %.1f MB a second; is the machine busy?", rate/1e6)

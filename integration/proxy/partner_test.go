@@ -72,7 +72,7 @@ func (p *partner) repeat(interval time.Duration, send func(n int)) {
 func every(ctx context.Context, interval time.Duration, f func(n int)) {
 	for n, began := 1, time.Now(); ctx.Err() == nil; n++ {
 		f(n)
-		time.Sleep(time.Until(began.Add(time.Duration(n) * interval)))
+		time.Sleep(time.Until(began.Add(time.Duration(n) * interval))) // paces the load
 	}
 }
 

@@ -19,7 +19,7 @@ func (r *run) apply(planned plannedFault) appliedFault {
 	f := appliedFault{plannedFault: planned, server: r.serverFor(planned)}
 	if f.kind.endsServer() {
 		r.isDown[f.server].Store(true)
-		time.Sleep(spreadTime)
+		time.Sleep(spreadTime) // its publisher's last messages leave the server
 	}
 	for _, c := range r.clients {
 		if c.status().Protection == connection.Protected {
@@ -29,13 +29,13 @@ func (r *run) apply(planned plannedFault) appliedFault {
 	f.start = r.now()
 	r.logf("FAULT at server %d: %s for %v; protected: %v", f.server, f.kind, f.length, f.protected)
 	testenv.Must(r.t, r.begin(f))
-	time.Sleep(f.length)
+	time.Sleep(f.length) // the kernel applies the fault in real time
 	testenv.Must(r.t, r.repair(f))
 	r.logf("REPAIRED")
 	r.servers.AwaitRoutes()
 	r.logf("ROUTES WORK")
 	if f.kind.endsServer() {
-		time.Sleep(spreadTime)
+		time.Sleep(spreadTime) // the new server learns the subscriptions
 		r.isDown[f.server].Store(false)
 	}
 	return f

@@ -46,9 +46,9 @@ func play(t *testing.T, s schedule) (history, []observation, []publication) {
 	stopPublishing := background(t, func(ctx context.Context) { h.sent = r.publish(ctx) })
 	stopSenders := background(t, r.runSenders)
 	stopShortSubs := background(t, r.makeShortSubs)
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // the load runs before the first fault
 	for _, f := range s.faults {
-		time.Sleep(f.wait)
+		time.Sleep(f.wait) // the time between two faults
 		h.applied = append(h.applied, r.apply(f))
 	}
 	stopShortSubs()

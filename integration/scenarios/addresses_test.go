@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -163,12 +165,20 @@ func TestNameMovesAwayFromAWorkingServer(t *testing.T) {
 	nextServer := natsServer(t, netip.AddrPortFrom(next, port), func(*server.Options) {})
 	name := names.name(t, label(t), old)
 	_, events := connectSubscriber(t, at(name, port), subscriber.Config{})
-	time.Sleep(2 * time.Second) // the age from which the client looks a name up again
-	time.AfterFunc(200*time.Millisecond, names.hold(t, name, next))
-	for _, c := range testenv.MustGet[*server.Connz](t)(oldServer.Connz(nil)).Conns {
-		testenv.Must(t, oldServer.DisconnectClientByID(c.Cid))
-	}
-	events.Next(t, connection.EventResumed)
+	var isLookedUp atomic.Bool
+	answer := make(chan struct{})
+	names.set(name, zone{ips: []netip.Addr{next}, wait: answer, onQuery: sync.OnceFunc(func() {
+		isLookedUp.Store(true)
+		time.AfterFunc(200*time.Millisecond, func() { close(answer) })
+	})})
+	// The client reconnects without a lookup while its DNS result is new.
+	testenv.Eventually(t, "a reconnect with a lookup", func() bool {
+		for _, c := range testenv.MustGet[*server.Connz](t)(oldServer.Connz(nil)).Conns {
+			testenv.Must(t, oldServer.DisconnectClientByID(c.Cid))
+		}
+		events.Next(t, connection.EventResumed)
+		return isLookedUp.Load()
+	})
 	if nextServer.NumClients() == 0 {
 		t.Error("the client has returned to the old address")
 	}

@@ -29,9 +29,10 @@ type nameServer struct {
 
 // zone has the data of a name.
 type zone struct {
-	ips  []netip.Addr
-	wait <-chan struct{} // answers are sent when it is closed; nil means at once
-	only uint16          // the query type for which wait applies; 0 means all
+	ips     []netip.Addr
+	wait    <-chan struct{} // answers are sent when it is closed; nil means at once
+	only    uint16          // the query type for which wait applies; 0 means all
+	onQuery func()          // called before each answer, unless it is nil
 }
 
 // The query types A and AAAA.
@@ -100,6 +101,9 @@ func (s *nameServer) serve() {
 		s.mu.Lock()
 		z, ok := s.zones[name]
 		s.mu.Unlock()
+		if z.onQuery != nil {
+			z.onQuery()
+		}
 		answer := reply(query[:end], z.ips, ok)
 		if z.wait == nil || z.only != 0 && z.only != kindOf(query[:end]) {
 			_, _ = s.pc.WriteTo(answer, from)

@@ -43,7 +43,7 @@ func measure(t *testing.T, s setting, link fault.Impairment) []value {
 	pause := func(d time.Duration) { testenv.Must(t, failing.Process.Pause(d)) }
 	cut := func(d time.Duration) {
 		testenv.Must(t, failing.Host.Drop(fault.Both))
-		time.Sleep(d)
+		time.Sleep(d) // the length of the fault
 		testenv.Must(t, failing.Host.Heal())
 	}
 	return slices.Concat(
@@ -81,7 +81,7 @@ func (r *trial) awaitFlow(subject string) {
 	marker := nats.NewInbox()
 	testenv.Eventually(r.t, "a message on "+subject, func() bool {
 		testenv.Must(r.t, r.servers[1].Local.Publish(subject, []byte(marker)))
-		time.Sleep(interval)
+		time.Sleep(interval) // the rate of the load decides how soon TCP repeats a lost packet
 		return r.hasReceived(marker)
 	})
 }
@@ -114,7 +114,7 @@ func (r *trial) missedDuring(subject string, action func()) (missed []time.Durat
 func (r *trial) cost(kind string, apply func(time.Duration), length time.Duration) []value {
 	routes, reconnects := r.servers[0].State().Routes, r.subscriber.Stats().Reconnects
 	missed := r.missedDuring("news", func() {
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // the load runs before the fault
 		apply(length)
 		r.servers.AwaitRoutes()
 		r.awaitFlow("news")
@@ -141,7 +141,7 @@ func (r *trial) deadShare() time.Duration {
 
 	testenv.Must(r.t, r.servers[0].Host.Drop(fault.Both))
 	r.servers[0].Host.Kill()
-	missed := r.missedDuring("jobs", func() { time.Sleep(deadTime) })
+	missed := r.missedDuring("jobs", func() { time.Sleep(deadTime) }) // the length of the measurement
 	if len(missed) == 0 {
 		r.t.Fatal("the dead server had no share")
 	}

@@ -74,7 +74,7 @@ func BenchmarkManySubscriptions(b *testing.B) {
 			testenv.Eventually(b, "protection", func() bool { return guard.Status(nc).Protection == subscriber.Protected })
 			start[n] += ownCPU() - before
 			before = settledCPU()
-			time.Sleep(idleTime)
+			time.Sleep(idleTime) // the length of the measurement
 			idle[n] += ownCPU() - before
 			nc.Close()
 		}
@@ -87,7 +87,7 @@ func BenchmarkManySubscriptions(b *testing.B) {
 
 // settledCPU returns ownCPU after the earlier work has ended.
 func settledCPU() time.Duration {
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // no event shows that the CPUs are idle
 	debug.FreeOSMemory()
 	return ownCPU()
 }
@@ -121,7 +121,7 @@ func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Durat
 		for i := range messages {
 			switch {
 			case l.rate > 0 && i%(l.rate/1000) == 0:
-				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(l.rate))))
+				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(l.rate)))) // paces the load
 			case l.rate == 0 && i%window == 0:
 				counter.call(sent - window)
 			}
@@ -200,7 +200,12 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 	if cfg.Client == natsGoTwoServers {
 		return subscribeGuardedCounter(ctx, cfg, handle)
 	}
-	sub, err := subscriber.Connect(ctx, cfg.URLs, subscriber.Config{NoSecondLine: cfg.Client == vigilOneLine, IgnoreAnnounced: true})
+	protected, onEvent := untilProtected(ctx)
+	sub, err := subscriber.Connect(ctx, cfg.URLs, subscriber.Config{
+		NoSecondLine:    cfg.Client == vigilOneLine,
+		IgnoreAnnounced: true,
+		OnEvent:         onEvent,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -212,8 +217,8 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 	if _, err := sub.SubscribeFunc("count", func(m *subscriber.Msg) { handle(m.Data) }, opts...); err != nil {
 		return nil, err
 	}
-	for isRedundant && sub.Status().Protection != subscriber.Protected && ctx.Err() == nil {
-		time.Sleep(10 * time.Millisecond)
+	if isRedundant {
+		<-protected
 	}
 	return func() string {
 		status, stats := sub.Status(), sub.Stats().Connection
@@ -224,20 +229,29 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 	}, ctx.Err()
 }
 
+// untilProtected returns a channel that is closed when onEvent gets an EventProtected, or when ctx ends.
+func untilProtected(ctx context.Context) (done <-chan struct{}, onEvent func(connection.Event)) {
+	ctx, cancel := context.WithCancel(ctx)
+	return ctx.Done(), func(e connection.Event) {
+		if e.Kind == connection.EventProtected {
+			cancel()
+		}
+	}
+}
+
 // subscribeGuardedCounter is subscribeCounter for guard.Subscribe.
 func subscribeGuardedCounter(ctx context.Context, cfg counterConfig, handle func([]byte)) (problem func() string, err error) {
+	protected, onEvent := untilProtected(ctx)
 	// The guard tries the servers in this order, so it does not choose the publisher's.
-	nc, err := nats.Connect(cfg.URLs, nats.Timeout(testenv.Patience), nats.DontRandomize(), guard.Option(guard.Config{}))
+	nc, err := nats.Connect(cfg.URLs, nats.Timeout(testenv.Patience), nats.DontRandomize(), guard.Option(guard.Config{OnEvent: onEvent}))
 	if err != nil {
 		return nil, err
 	}
-	sub, err := guard.Subscribe(nc, "count", func(m *nats.Msg) { handle(m.Data) })
+	_, err = guard.Subscribe(nc, "count", func(m *nats.Msg) { handle(m.Data) })
 	if err != nil {
 		return nil, err
 	}
-	for !sub.IsProtected() && ctx.Err() == nil {
-		time.Sleep(10 * time.Millisecond)
-	}
+	<-protected
 	return func() string {
 		r := guard.Client(nc).Report()
 		if r.Stats.Losses > 0 || r.Status.Protection != connection.Protected || r.Stats.SecondLines != 1 {

@@ -182,7 +182,7 @@ func TestFailoverWithBlockedHandler(t *testing.T) {
 	defer open()
 	r := cl.subscribeFunc("numbers", func(*subscriber.Msg) {
 		<-gate
-		time.Sleep(usualGap / 4)
+		time.Sleep(usualGap / 4) // a slow handler keeps the queue full
 	}, subscriber.Redundant(), subscriber.MaxPending(4, 0), subscriber.Block(testenv.Patience))
 	main, second := cl.awaitProtected()
 	f := c.feed(c.other(main, second), "numbers")

@@ -78,7 +78,7 @@ func (g *guarded) feed(at *brokertest.Broker) (wantAll func()) {
 	var running sync.WaitGroup
 	var sent []int
 	running.Go(func() {
-		for ; !isStopped.Load() && t.Context().Err() == nil; time.Sleep(5 * time.Millisecond) {
+		for ; !isStopped.Load() && t.Context().Err() == nil; time.Sleep(5 * time.Millisecond) { // paces the load
 			m := &nats.Msg{Subject: "numbers", Data: []byte(strconv.Itoa(len(sent))), Header: nats.Header{"A": {"1", "2"}, "B": {"3"}}}
 			_ = nc.PublishMsg(m) // a failure shows as a missing number
 			sent = append(sent, len(sent))

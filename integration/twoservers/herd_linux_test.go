@@ -64,7 +64,7 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 	play := func(d time.Duration) (ofHerd, ofBystanders crowdStats) {
 		began, steps := time.Now(), int(d.Seconds())**herdRate*herdSubjects
 		for i := range steps {
-			time.Sleep(time.Until(began.Add(d * time.Duration(i) / time.Duration(steps))))
+			time.Sleep(time.Until(began.Add(d * time.Duration(i) / time.Duration(steps)))) // paces the load
 			testenv.Must(t, nc.Publish(herdSubject(sent), payload(sent/herdSubjects, 128)))
 			sent++
 		}
@@ -126,6 +126,7 @@ func (s crowdStats) String() string {
 // member is one client of a crowd.
 type member struct {
 	*subscriber.Subscriber
+	arrived  chan struct{}              // has a token after a new message
 	reported subscriber.ConnectionStats // at the last call of addTo
 
 	mu         sync.Mutex
@@ -147,6 +148,21 @@ func (m *member) handle(msg *subscriber.Msg) {
 		m.stats.LongestGap = max(m.stats.LongestGap, now.Sub(m.receivedAt))
 	}
 	m.next, m.receivedAt = n+1, now
+	select {
+	case m.arrived <- struct{}{}:
+	default:
+	}
+}
+
+// await waits for message n or a later one, or until ctx ends.
+func (m *member) await(ctx context.Context, n int) {
+	for !m.has(n) {
+		select {
+		case <-m.arrived:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func (m *member) has(n int) bool {
@@ -183,11 +199,10 @@ func beCrowd(cfg crowdConfig) (func(last int) (crowdStats, error), error) {
 		}
 	}
 	return func(last int) (sum crowdStats, _ error) {
-		end := time.Now().Add(testenv.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
+		defer cancel()
 		for i := range members {
-			for !members[i].has(last) && time.Now().Before(end) {
-				time.Sleep(10 * time.Millisecond)
-			}
+			members[i].await(ctx, last)
 			members[i].addTo(&sum, last)
 		}
 		return sum, nil
@@ -197,6 +212,7 @@ func beCrowd(cfg crowdConfig) (func(last int) (crowdStats, error), error) {
 func (m *member) connect(url, subject string, cfg subscriber.Config) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
+	m.arrived = make(chan struct{}, 1)
 	cfg.KeepTrying = true
 	if m.Subscriber, err = subscriber.Connect(ctx, url, cfg); err != nil {
 		return err

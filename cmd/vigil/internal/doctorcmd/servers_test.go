@@ -135,7 +135,7 @@ func (c *cable) pass(from io.Reader, to io.WriteCloser) {
 		if err != nil {
 			return
 		}
-		time.Sleep(time.Duration(c.delay.Load()))
+		time.Sleep(time.Duration(c.delay.Load())) // a route needs real sockets, so its delay is real
 		if !c.isSilent.Load() {
 			_, _ = to.Write(data[:n]) // the other direction gets the error, too
 		}
