@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	testenv.SideBySide(8)
 	status := m.Run()
 	commands.Remove()
 	if err := removeModules(); err != nil {
@@ -72,8 +73,9 @@ func (p *process) start(t *testing.T) {
 
 func (p *process) url() string { return "nats://" + p.addr }
 
-// each runs f with both brokers.
+// each runs f with both brokers, in parallel with other tests.
 func each(t *testing.T, f func(t *testing.T, b *process)) {
+	t.Parallel()
 	for _, name := range lab.Brokers() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

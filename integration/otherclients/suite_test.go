@@ -18,6 +18,7 @@ import (
 // The official JavaScript client passes all tests of the suite, with its defaults, which send a PING every 2 min, and
 // with settings that detect a silent broker soon.
 func TestJavaScriptReconnects(t *testing.T) {
+	t.Parallel()
 	testenv.NeedAll(t)
 	dir := needModules(t)
 	for name, c := range map[string]brokertest.Client{
@@ -71,6 +72,7 @@ func jsClient(dir, options string) func(t testing.TB, url, subject string, got f
 
 // A test that is written in JavaScript makes faults with vigil test-broker.
 func TestJavaScriptTest(t *testing.T) {
+	t.Parallel()
 	testenv.NeedAll(t)
 	dir := needModules(t)
 	vigil := commands.Path(t, "vigil")

@@ -33,6 +33,7 @@ func TestAlarms(t *testing.T) {
 
 // An interrupted incident ends at once. TestMain checks that no goroutine is left.
 func TestIncidentInterrupted(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(testenv.Pick(300*time.Millisecond, time.Second, time.Second), cancel)
 	_, err := (Incident{Mode: fault.Proxied, Healthy: time.Hour}).Run(ctx)

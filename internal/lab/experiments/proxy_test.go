@@ -35,6 +35,7 @@ func TestProxyIsReported(t *testing.T) {
 // The test kit's proxy acknowledges data for a dead server, which therefore looks paused. Vigil's subscriber still
 // misses only the messages that it would miss without a proxy: those from before its second line was subscribed.
 func TestSecondLineBehindProxy(t *testing.T) {
+	t.Parallel()
 	brokers := natstest.StartCluster(t, 2)
 	var events eventlog.Log
 	s := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), brokers[0].URL(), subscriber.Config{PausedWait: time.Second, OnEvent: events.Add}))

@@ -21,7 +21,6 @@ import (
 	"vigil/broker"
 	"vigil/internal/testsupport/testbroker/embedded"
 	"vigil/internal/testsupport/testbroker/faultproxy"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 var update = flag.Bool("update", false, "write openapi.json")
@@ -201,7 +200,7 @@ func TestIncident(t *testing.T) {
 	if err := json.Unmarshal([]byte(c.get("/v1/broker")), &broker); err != nil {
 		t.Fatal(err)
 	}
-	nc, err := natsserver.Connect(broker.URL, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
+	nc, err := nats.Connect(broker.URL, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.Timeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)

@@ -4,12 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/spf13/cobra"
 
+	"vigil/broker/brokertest"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // rootCommand returns the program with only the commands of this package.
@@ -22,8 +21,8 @@ func rootCommand() *cobra.Command {
 // Piped input is one message, unchanged. With -, or --send-on newline, each line is a message.
 func TestPipedInput(t *testing.T) {
 	t.Parallel()
-	s := natsserver.Start(t, server.Options{})
-	nc, err := natsserver.Connect(s.ClientURL())
+	s := brokertest.Start(t)
+	nc, err := nats.Connect(s.URL(), nats.Timeout(testenv.Patience))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +57,7 @@ func TestPipedInput(t *testing.T) {
 	} {
 		root := rootCommand()
 		root.SilenceErrors, root.SilenceUsage = true, true
-		root.SetArgs(append(strings.Fields(tc.args), "-s", s.ClientURL()))
+		root.SetArgs(append(strings.Fields(tc.args), "-s", s.URL()))
 		root.SetIn(strings.NewReader(tc.stdin))
 		if err := root.ExecuteContext(t.Context()); err != nil {
 			t.Errorf("%s: %v", tc.args, err)
