@@ -92,7 +92,7 @@ func (g *guarded) feed(at *brokertest.Broker) (wantAll func()) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if !slices.Equal(g.numbers, sent) {
-			t.Errorf("got %v, want 0 to %d", g.numbers, len(sent)-1)
+			t.Errorf("got %v, want 0 to %d\n%s", g.numbers, len(sent)-1, &g.events)
 		}
 	}
 }

@@ -128,6 +128,7 @@ func TestDoctorQueueDenialInJWT(t *testing.T) {
 }
 
 func TestDoctorRefusedJSZ(t *testing.T) {
+	testenv.NeedAll(t) // seconds of CPU time
 	t.Parallel()
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{jetstream.New(jetstream.Config{})}})
 	testenv.Must(t, err)

@@ -166,6 +166,7 @@ func TestDoctorRoutePermissions(t *testing.T) {
 		{"", `import: ["jobs.*", "_INBOX.>", "$SYS.>", "_R_.>"]`, "jobs.a"},
 	} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
+			t.Parallel()
 			n1, n2, _ := startPair(t, "permissions {"+tc.n1+"}", "permissions {"+tc.n2+"}")
 			nc := login(t, n2, "app")
 			received := subscribe(t, nc, tc.entry)
