@@ -42,7 +42,7 @@ func newGrowth(t *testing.T) *growth {
 	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(g.hubs.leafURLs("tls://app:secret@"), g.trust()))
 	g.broker, err = jetstream.New(connectTo(t, g.leaf.url), jetstream.WithDefaultTimeout(patience))
 	testenv.Must(t, err)
-	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].addr, nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
+	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].Addr(), nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
 	testenv.Must(t, err)
 	g.hubs.awaitLeaf(t, "leaf")
 	g.hubs.awaitStreams(t)
@@ -136,7 +136,7 @@ func (g *growth) newWriter(t *testing.T, stream string, messages uint64) *writer
 	// Ends with ctx; check and the cleanup wait for it.
 	go func() {
 		defer close(w.ended)
-		for n, last := messages+1, time.Now(); ctx.Err() == nil; time.Sleep(numberInterval) {
+		for n, last := messages+1, time.Now(); ctx.Err() == nil; time.Sleep(numberInterval) { // paces the load
 			attempt, cancel := context.WithTimeout(ctx, time.Second)
 			ack, err := g.broker.PublishMsg(attempt, numbered(stream, n), jetstream.WithRetryAttempts(0))
 			cancel()

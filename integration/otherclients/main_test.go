@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"go.uber.org/goleak"
 
+	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
@@ -29,7 +30,9 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	testenv.SideBySide(8)
 	status := m.Run()
+	commands.Remove()
 	if err := removeModules(); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
 		status = 1
@@ -70,8 +73,9 @@ func (p *process) start(t *testing.T) {
 
 func (p *process) url() string { return "nats://" + p.addr }
 
-// each runs f with both brokers.
+// each runs f with both brokers, in parallel with other tests.
 func each(t *testing.T, f func(t *testing.T, b *process)) {
+	t.Parallel()
 	for _, name := range lab.Brokers() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -6,18 +6,19 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/integration/internal/commands"
 	"vigil/internal/testsupport/testenv"
 )
 
 // The official JavaScript client passes all tests of the suite, with its defaults, which send a PING every 2 min, and
 // with settings that detect a silent broker soon.
 func TestJavaScriptReconnects(t *testing.T) {
+	t.Parallel()
 	testenv.NeedAll(t)
 	dir := needModules(t)
 	for name, c := range map[string]brokertest.Client{
@@ -71,15 +72,12 @@ func jsClient(dir, options string) func(t testing.TB, url, subject string, got f
 
 // A test that is written in JavaScript makes faults with vigil test-broker.
 func TestJavaScriptTest(t *testing.T) {
+	t.Parallel()
 	testenv.NeedAll(t)
 	dir := needModules(t)
-	vigil := filepath.Join(t.TempDir(), "vigil")
+	vigil := commands.Path(t, "vigil")
 	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	defer cancel()
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-o", vigil, "vigil/cmd/vigil")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
 	node := exec.CommandContext(ctx, "node", "--test", "testbroker.mjs")
 	node.Dir, node.Env = dir, append(os.Environ(), "VIGIL="+vigil)
 	out, err := node.CombinedOutput()

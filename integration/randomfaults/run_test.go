@@ -46,9 +46,9 @@ func play(t *testing.T, s schedule) (history, []observation, []publication) {
 	stopPublishing := background(t, func(ctx context.Context) { h.sent = r.publish(ctx) })
 	stopSenders := background(t, r.runSenders)
 	stopShortSubs := background(t, r.makeShortSubs)
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // the load runs before the first fault
 	for _, f := range s.faults {
-		time.Sleep(f.wait)
+		time.Sleep(f.wait) // the time between two faults
 		h.applied = append(h.applied, r.apply(f))
 	}
 	stopShortSubs()
@@ -88,7 +88,7 @@ func newRun(t *testing.T, s schedule) *run {
 		ca = pki.New(t)
 		r.tls = ca.Client()
 	}
-	r.servers = cluster.StartWithTLS(t, "", ca)
+	r.servers = cluster.Start(t, cluster.Config{CA: ca})
 	r.start = time.Now()
 	t.Cleanup(r.printTranscript)
 	for i, server := range r.servers {
