@@ -18,7 +18,7 @@
 // declares.
 //
 //	guard                  the API, the hooks in nats.Options, the search for a server, events
-//	internal/twolines      subscriptions at two servers
+//	internal/twolines      subscriptions at two servers, and the merger of their messages
 //	internal/transport     the net.Conn below nats.go: PINGs, held messages, closing
 //	internal/natsprivate   all uses of nats.go's private state, of reflection and of unsafe
 //
@@ -55,14 +55,18 @@
 //
 // # Locks
 //
-// Locks are taken in this order:
+// "nats.go's lock" always means Conn.mu. Locks are taken in this order:
 //
-//	nats.go's lock ─► the merger's ─► guard.mu ─► the transport's brief locks
+//	nats.go's lock ─┬─► the merger's locks ────────────┬─► guard.mu ─► a transport's brief locks
+//	                └─► a transport's locks for writes ┘
 //
 // A blocked write holds nats.go's lock until its transport ends. So nothing that detects or ends a
-// stale transport may call a method of nats.Conn. The guard keeps copies of what it needs then
-// (servers.go, transport.Client). A function whose name ends with Locked needs guard.mu, unless its
-// receiver has a lock of its own.
+// stale transport may wait for a method of nats.Conn. The guard keeps copies of what it needs then
+// (servers.go, transport.Client).
+//
+// The caller of a function whose name ends with Locked must hold a lock. That is the one that the
+// function's comment names, or else the receiver's mu. Without either, it is guard.mu in this
+// package, Merger.mu in twolines, and the lock of the nats.Subscription in natsprivate.
 //
 // # Why not another design
 //

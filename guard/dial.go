@@ -96,7 +96,7 @@ func (g *guard) onDialled(c *transport.Conn) {
 	g.known.id = ""
 	g.mu.Unlock()
 	if previous != nil {
-		c.Succeed(previous)
+		c.TakeOverLocked(previous)
 	}
 	if m := g.merger.Load(); m != nil {
 		m.SetOwn(c)

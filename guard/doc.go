@@ -3,7 +3,8 @@
 //
 //	nc, err := nats.Connect(url,
 //		nats.MaxReconnects(-1), // by default, nats.go stops reconnecting after 60 attempts
-//		guard.Option(guard.Config{OnEvent: func(e connection.Event) { log.Print(e) }}), // must be the last option
+//		// This must be the last option.
+//		guard.Option(guard.Config{OnEvent: func(e connection.Event) { log.Print(e) }}),
 //	)
 //
 // When a server's machine loses power, its connections stay open. nats.go then needs up to 6
@@ -180,8 +181,8 @@
 // login and TLS name of each server, and the subscriptions. If a release lacks one, the guard works
 // without it. [Subscribe] also writes private fields of its subscription. It first tries these
 // writes on a connection in memory. If nats.go reacts differently, it makes an unprotected
-// Conn.Subscribe, and Status.ProtectionErr has the reason. "go doc
-// vigil/guard/internal/natsprivate" lists all fields.
+// Conn.Subscribe, and Status.ProtectionErr has the reason.
+// "go doc vigil/guard/internal/natsprivate" lists all fields.
 //
 // If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to
 // another one, unless the cut is over by then. An ordinary subscription then misses the messages

@@ -10,8 +10,8 @@ import (
 )
 
 // dropCounter counts the messages that were dropped because the program was too slow. nats.go has a
-// count for each subscription, but no list of them. So the guard learns of slow subscriptions from
-// the error handler.
+// count for each subscription, but no public list of them. The guard learns of slow subscriptions
+// from the error handler.
 type dropCounter struct {
 	total    atomic.Int64
 	refusals atomic.Int64 // subscriptions and messages that a server has refused

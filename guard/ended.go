@@ -42,7 +42,8 @@ func (c closure) reason(now time.Time) error {
 	case c.status.State != connection.StateReconnecting: // the connection was working
 		return nil
 	case c.isDraining:
-		return fmt.Errorf("the connection was lost before nats.go had drained it: %w", c.status.Loss)
+		return fmt.Errorf("the connection was lost before nats.go had drained it: %w",
+			c.status.Loss)
 	case errors.Is(err, nats.ErrNoServers):
 		gaveUp := &connection.GaveUpError{
 			After:    now.Sub(c.status.Since),
@@ -54,8 +55,8 @@ func (c closure) reason(now time.Time) error {
 	case isLoginError(err) && c.ignoresAuthErrors:
 		return nil
 	case isLoginError(err):
-		return fmt.Errorf("nats.go has stopped reconnecting, because the server refuses the login; "+
-			"set nats.IgnoreAuthErrorAbort() to continue: %w", err)
+		return fmt.Errorf("nats.go has stopped reconnecting, because the server refuses the "+
+			"login; set nats.IgnoreAuthErrorAbort() to continue: %w", err)
 	case c.status.Loss != nil && errors.Is(err, c.status.Loss):
 		return fmt.Errorf("nats.go does not reconnect, because NoReconnect is set: %w", err)
 	}

@@ -136,7 +136,8 @@ func (g *guard) queryServer(c *transport.Conn) {
 	g.mu.Unlock()
 	g.tickForMerger()
 	g.refreshDrops()
-	// The resolver stores the addresses of all servers, in case DNS fails during a later search.
+	// The result is not needed. The call makes the resolver store the addresses of all servers, in
+	// case DNS fails during a later search.
 	g.targets(context.Background(), c)
 }
 

@@ -52,7 +52,7 @@ func (s extraSearch) targets(ctx context.Context) []search.Target {
 }
 
 func (s extraSearch) try(ctx context.Context, a search.Attempt) (*twolines.Extra, *search.Failure) {
-	const isOwnStale = false // the guard searches for a probe then
+	const isOwnStale = false // a stale transport has a loginSearch instead
 	g := s.guard
 	began := time.Now()
 	x, wasAnswered, err := g.connectExtra(ctx, a)

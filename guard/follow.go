@@ -38,7 +38,7 @@ func (g *guard) follow(nc *nats.Conn) {
 	defer g.onClosed(nc)
 	connected := nc.StatusChanged(nats.CONNECTED)
 	closed := nc.StatusChanged(nats.CLOSED)
-	closeSignal := nc.StatusChanged(nats.CLOSED)
+	closeSignal := nc.StatusChanged(nats.CLOSED) // unlike closed, it must keep its value
 	drainSignal := nc.StatusChanged(nats.DRAINING_SUBS)
 	if nc.IsDraining() {
 		drainSignal <- nats.DRAINING_SUBS

@@ -24,8 +24,8 @@ import (
 // Config configures a guard. The zero value of each field is its default. Do not change a Config
 // after passing it on.
 type Config struct {
-	// Heartbeat sets how soon a dead server is detected, for example heartbeat.Within(5 *
-	// time.Second). Nil means 2 s.
+	// Heartbeat sets how soon a dead server is detected, for example
+	// heartbeat.Within(5 * time.Second). Nil means 2 s.
 	Heartbeat heartbeat.Method
 
 	// PausedWait is for a server that is paused while another server answers: the guard waits this

@@ -12,7 +12,7 @@ import (
 // hooks has the program's own dialer and in-process server. The guard replaces them in
 // nats.Options, and calls them itself.
 type hooks struct {
-	options *nats.Options              // of the connection; an option after guard.Option may still change a field
+	options *nats.Options              // an option after guard.Option may still change them
 	dialer  nats.CustomDialer          // from nats.SetCustomDialer, or nil
 	server  nats.InProcessConnProvider // from nats.InProcessServer, or nil
 

@@ -77,7 +77,8 @@ func (g transportHost) OnEnd(c *transport.Conn, e transport.Ending) {
 	g.onLoss(c, lines.Ended, e.Loss)
 }
 
-// OnClose counts for the last time. nats.go puts all later messages into its reconnect buffer.
+// OnClose counts the unconfirmed messages of c for the last time. nats.go puts all later messages
+// into its reconnect buffer.
 func (g transportHost) OnClose(c *transport.Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -16,9 +16,8 @@ import (
 // ConsumeErrHandler returns an option for Consume, like jetstream.ConsumeErrHandler. It also
 // repairs a consumer that receives nothing although its connection is healthy:
 //
-//	consumer.Consume(handle, guard.ConsumeErrHandler(nc, func(_ jetstream.ConsumeContext, err error) {
-//		log.Print(err)
-//	}))
+//	onError := func(_ jetstream.ConsumeContext, err error) { log.Print(err) }
+//	consumer.Consume(handle, guard.ConsumeErrHandler(nc, onError))
 //
 // nats.go detects such a consumer by its missing heartbeats. It then repeats its request on the
 // same connection, without limit. That does not help if the server is cut off from its cluster, or
@@ -177,7 +176,7 @@ func (w *consumerWatch) endRun() {
 	w.run = missRun{}
 }
 
-// errDeafConsumer is the error of a loss that ConsumerErrors has caused. errors.Is treats it as
+// errDeafConsumer is the error of a loss that a consumerWatch has caused. errors.Is treats it as
 // nats.ErrStaleConnection.
 var errDeafConsumer error = deafConsumer{}
 

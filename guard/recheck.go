@@ -17,7 +17,7 @@ type recheck struct {
 	guard      *guard
 	target     search.Target
 	dial       dialFunc
-	needsLogin bool          // the server sends no INFO before a handshake, which only nats.go can do
+	needsLogin bool          // the INFO comes after a handshake that only nats.go can do
 	wait       time.Duration // for lines.Facts.RecheckWait; 0 if the server cannot be tried
 }
 

@@ -19,9 +19,10 @@ import (
 // read of a bucket or a write to a stream survives the death of any server of a cluster, also with
 // TLS or behind a proxy:
 //
-//	entry, err := guard.Repeat(ctx, nc, 250*time.Millisecond, func(ctx context.Context) (jetstream.KeyValueEntry, error) {
+//	get := func(ctx context.Context) (jetstream.KeyValueEntry, error) {
 //		return kv.Get(ctx, "price")
-//	})
+//	}
+//	entry, err := guard.Repeat(ctx, nc, 250*time.Millisecond, get)
 //
 // Choose wait above the usual time of the call, including the transfer of its largest message. If
 // it is 0 or less, call runs once. Give ctx a deadline of 15 s: JetStream can need 12 s to elect a

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// The time in which the packets of an attempt cross the link does not count. That is two round
-	// trips until the INFO arrives, up to six for a login with TLS and a WebSocket, and one to
-	// close the connection.
+	// A parallel attempt starts later by the time that the previous one needs to cross the link.
+	// That is two round trips until the INFO arrives, up to six for a login with TLS and a
+	// WebSocket, and one to close the connection.
 	infoRoundTrips  = 2
 	loginRoundTrips = 6
 	closeRoundTrips = 1

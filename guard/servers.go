@@ -72,7 +72,9 @@ func (g *guard) targets(ctx context.Context, old *transport.Conn) []search.Targe
 }
 
 // targetsOf returns the addresses of servers by their rank, and within a rank in nats.go's order.
-func (g *guard) targetsOf(ctx context.Context, servers []*url.URL, old string) (all []search.Target) {
+func (g *guard) targetsOf(
+	ctx context.Context, servers []*url.URL, old string,
+) (all []search.Target) {
 	o := &g.client.Conn().Opts
 	switch {
 	case old == inProcess && len(servers) > 0:

@@ -40,7 +40,11 @@ func (r reporter) Report() connection.Report {
 	if g == nil {
 		return connection.Report{Client: clientName, At: time.Now()}
 	}
-	report := connection.Report{Client: clientName, Name: r.nc.Opts.Name, Stats: g.events.hub.Stats()}
+	report := connection.Report{
+		Client: clientName,
+		Name:   r.nc.Opts.Name,
+		Stats:  g.events.hub.Stats(),
+	}
 	report.Stats.InMessages = int64(atomic.LoadUint64(&r.nc.InMsgs))
 	report.Stats.InBytes = int64(atomic.LoadUint64(&r.nc.InBytes))
 	report.Stats.Dropped.Messages = g.drops.update()

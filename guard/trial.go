@@ -41,7 +41,8 @@ func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
 	}
 	l.target.Connected()
 	defer socket.Close()
-	defer context.AfterFunc(ctx, func() { socket.Close() })()
+	stopClosing := context.AfterFunc(ctx, func() { socket.Close() })
+	defer stopClosing()
 	c := &trialConn{Conn: socket, login: l}
 	o := l.guard.reconnectOptions(l.target.Target)
 	o.CustomDialer = c

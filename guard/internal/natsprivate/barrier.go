@@ -8,10 +8,11 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// nc.Barrier appends a marker to the list of each subscription. nats.go passes it when the callback
-// before it has returned. That is too early for an Input, whose messages still wait in the Queue.
-// So the callback on the program's connection returns only when a message is next in the list, and
-// moves the markers to the Queue.
+// nc.Barrier appends a marker to the list of each subscription. nats.go passes the marker when the
+// callback for the previous message has returned. That is too early for an Input, whose messages
+// still wait in the Queue. So nats.go must not see the markers. On the program's connection, the
+// callback does not return after a batch. It waits, moves each marker from the list to the Queue,
+// and returns only when a message is next in the list.
 
 // The private fields of nats.Msg. They are read by their offsets, because reflection would be too
 // slow for each message.

@@ -17,7 +17,7 @@ import (
 // both. Version numbers would turn the protection off at each release.
 //
 // The first call tries the writes on connections in memory, which takes milliseconds. If nats.go
-// does not react at all, it takes about 5 s. Later calls return the same result.
+// does not react at all, it takes 5 to 10 s. Later calls return the same result.
 //
 // The check has two limits. It cannot catch a panic in one of nats.go's own goroutines. And within
 // testing/synctest it compares only names and types, because nats.go's pool of timers would pass a
@@ -39,7 +39,7 @@ var (
 // monotonic reading.
 func isVirtualTime() bool {
 	now := time.Now()
-	return now == now.Round(0)
+	return now == now.Round(0) // Round(0) removes the monotonic reading
 }
 
 func checkFields() error {
@@ -75,8 +75,8 @@ func checkBehaviour() error {
 	return <-result
 }
 
-// maxPolls limits each wait of the rehearsal. It counts turns and not time: on a busy or stopped
-// machine, a turn takes longer, and nats.go's goroutines still get as many.
+// maxPolls limits each wait of the rehearsal. It counts polls and not time: on a busy or stopped
+// machine, each poll takes longer, so nats.go's goroutines still get as many chances to run.
 const maxPolls = 5000
 
 func poll(limit int, isDone func() bool) bool {

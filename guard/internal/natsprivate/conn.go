@@ -32,8 +32,11 @@ func withLock(nc *nats.Conn, name string, mode LockMode, read func()) {
 	}
 	if mode == Wait {
 		mu.RLock()
-	} else if isLocked := mu.TryRLock(); !isLocked {
-		return
+	} else {
+		isLocked := mu.TryRLock()
+		if !isLocked {
+			return
+		}
 	}
 	defer mu.RUnlock()
 	read()

@@ -14,7 +14,7 @@ type Consumer struct {
 	Stream, Name string
 }
 
-// ConsumerOf needs no lock, because these fields never change.
+// ConsumerOf returns the consumer of c. It needs no lock, because these fields never change.
 func ConsumerOf(c jetstream.ConsumeContext) Consumer {
 	var result Consumer
 	running := reflect.ValueOf(c)

@@ -1,25 +1,33 @@
 // Package natsprivate is the only part of the guard that uses the private state of nats.go,
 // reflection, or package unsafe. A test in internal/layers checks that. The fields are found by
-// name and type, and used under nats.go's own locks.
+// name and type. Those that can change are used as in nats.go: under its locks, or atomically.
 //
 // # Fields that are only read
 //
-// If a release of nats.go lacks one, the guard loses only what the last column says.
+// If a release of nats.go lacks one, the guard still works.
 //
-//	field                    needed for                      without it
-//
-//	Conn.mu                  the lock of srvPool and conn    as without those
-//	Conn.srvPool, with url   a trial login as nats.go        the guard derives the login from the
-//	and tlsName              would make it                   options; TLS may fail at a discovered server
-//	Conn.conn                the version of TLS, without     Status has no version, and only the options
-//	                         the race in TLSConnectionState  make the extra connection demand TLS
-//	Conn.subs, subsMu        finding queue groups, and       each outage counts as a risk for queue groups;
-//	                         handlers that hang              no HangsSince; ConsumerErrors never reconnects
-//	Conn.bw, bufs            sending buffered messages on    up to 32 KiB are lost with a connection,
-//	                         the next connection             as without the guard
-//	jetstream: subscription, finding out why a consumer      ConsumeErrHandler works as ConsumerErrors does
-//	consumer, js, stream,    misses heartbeats
-//	name
+//	Conn.mu
+//	  for:      locking srvPool and conn
+//	  without:  the same as without those two
+//	Conn.srvPool, and each server's tlsName and URL (url before nats.go 1.49)
+//	  for:      a trial login, or an extra connection, that logs in as nats.go would
+//	  without:  the guard derives the login from the options; TLS may fail at a discovered server
+//	Conn.conn
+//	  for:      the version of TLS, without the data race in TLSConnectionState
+//	  without:  Status has no version, and only the options make the extra connection demand TLS
+//	Conn.subs, Conn.subsMu
+//	  for:      finding queue groups, and handlers that hang
+//	  without:  each outage counts as a risk for queue groups; Report.HangsSince stays zero;
+//	            ConsumerErrors never reconnects
+//	Conn.bw, and its bufs
+//	  for:      sending buffered messages on the next connection
+//	  without:  up to 32 KiB are lost with a connection, as without the guard
+//	Subscription.mu, Subscription.dropped (of an ordinary subscription)
+//	  for:      the number of dropped messages after the subscription has ended
+//	  without:  Stats.Dropped may lack its last drops, and guard.Subscription.Dropped is 0 then
+//	jetstream.ConsumeContext: subscription, consumer, and the consumer's js, stream and name
+//	  for:      finding out why a consumer misses heartbeats
+//	  without:  ConsumeErrHandler works as ConsumerErrors does
 //
 // # Fields for a subscription at two servers
 //
@@ -36,9 +44,12 @@
 //	  permissionsErr              a refused subscription does not count as protected
 //	Msg.next, barrier             an Input finds the barriers in the list
 //	  barrier.refs*, f            a Queue passes a barrier after the messages before it
-//	Conn.ssid*                    monitoring recognizes the subscriptions of an extra connection
+//	Conn.ssid*, subsMu            monitoring recognizes the subscriptions of an extra connection
 //
-// Three additions to nats.go would replace all writes but the last: a filter for arriving messages,
+// conn and closed are written only in stand-ins: values for Msg.Sub that a [ReplyRoute] makes. An
+// [Input] and a [Queue] read closed to detect the end of the real subscription.
+//
+// Three additions to nats.go would replace all writes except ssid: a filter for arriving messages,
 // a way to add a message to a subscription, and a connection for replies that can be set.
 //
 // # Public state

@@ -30,7 +30,7 @@ type Input struct {
 
 	queue *Queue // nil on an extra connection; fixed after Start
 
-	merged atomic.Int64
+	merged atomic.Int64 // the messages for which merge has returned
 
 	// The parts of nats.go's counts that the queue has added. Guarded by mu.
 	queued, droppedAtQueue int
@@ -65,7 +65,7 @@ func (in *Input) collect(msg *nats.Msg) {
 		<-in.started
 		in.beginBatch()
 	}
-	if msg.Sub == nil {
+	if msg.Sub == nil { // the start message of forwardBarriers
 		in.handleStart()
 		return
 	}
@@ -114,7 +114,7 @@ func AwaitMerged(inputs []*Input) {
 	goals := make(map[*Input]int64)
 	for _, in := range inputs {
 		if waiting := in.backlog(); waiting > 0 {
-			// An incomplete batch is in neither count.
+			// Add maxBatch, because the messages of an incomplete batch are in neither count.
 			goals[in] = in.merged.Load() + int64(waiting) + maxBatch
 		}
 	}

@@ -44,8 +44,8 @@ var loginOptions = []string{
 	"WebSocketConnectionHeadersHandler",
 }
 
-// SerializeLoginCallbacks makes each of the program's callbacks for a login hold a token in turn
-// while it runs.
+// SerializeLoginCallbacks makes the program's callbacks for a login run one at a time. turn is the
+// semaphore for that, and must have a capacity of 1.
 func SerializeLoginCallbacks(o *nats.Options, turn chan struct{}) {
 	for _, name := range loginOptions {
 		f := option(o, name)
@@ -104,7 +104,7 @@ type Chooser interface {
 	Choose() int
 }
 
-// SetChooser needs CanChooseServer.
+// SetChooser makes nats.go call chooser before each attempt. CanChooseServer must be true.
 func SetChooser(o *nats.Options, chooser Chooser) {
 	f := option(o, serverCallback)
 	own := reflect.ValueOf(f.Interface()) // a copy, because the field changes

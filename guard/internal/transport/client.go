@@ -20,7 +20,7 @@ const maxSignalWait = 200 * time.Millisecond
 
 // Config has the settings for all transports of one nats.Conn.
 type Config struct {
-	Options              *nats.Options // options after the guard's may change it until the first dial
+	Options              *nats.Options // later options may change it until the first dial
 	Heartbeat            heartbeat.Method
 	ResendUnacknowledged bool
 	Program              *Client // for an extra connection, the program's connection; else nil

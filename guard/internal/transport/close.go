@@ -11,7 +11,8 @@ import (
 )
 
 // ErrClosedByNATS is the error of the loss if Close ends a transport.
-var ErrClosedByNATS = errors.New("nats.go has closed the connection; its own handlers get the reason")
+var ErrClosedByNATS = errors.New(
+	"nats.go has closed the connection; its own handlers get the reason")
 
 // Close is called by nats.go: the program closes the connection, or nats.go has found an error.
 func (c *Conn) Close() error {
@@ -80,7 +81,7 @@ func (c *Conn) linger() {
 	state := c.closing()
 	now := time.Now()
 	switch {
-	case !c.hasUnconfirmedAtClose():
+	case !c.hasUnconfirmedAtClose(): // the server has all messages
 	case state.LooksPaused(now):
 		drain := liveness.HalfClose(c.Conn)
 		runForClose(func() { drain(context.Background()) })

@@ -15,6 +15,8 @@
 //	         │                  │               │
 //	         └──────────────────┴───► ended ◄───┘          end.go
 //
+// The watcher is the goroutine that Watch starts. It runs the detector.
+//
 // A stale transport stays open, because its server may only be paused. It ends with an error of the
 // socket, with nats.go's Close, or with the host's End.
 //
@@ -29,8 +31,10 @@
 //
 // # Locks
 //
-// heldWrites.mu and published.writing are held during a write to the socket, in this order. No
-// exported method waits for them, except Write, Close, End and Succeed. All other locks are held
-// only briefly, and never during a call of the host. So the host may call the other methods with
-// its own lock held.
+// heldWrites.mu and published.writing are held during a write to the socket, in this order. If the
+// write fails, heldWrites.mu may still be held during Host.OnEnd. All other mutexes are held only
+// briefly, and never during a call of the host.
+//
+// Read, Write, Close, End and TakeOverLocked may wait for a write, and call the host. IsCongested
+// waits for a PONG. The host may call all other methods with its own lock held.
 package transport

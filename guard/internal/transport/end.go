@@ -127,8 +127,10 @@ func (c *Conn) reportAfterDrain() {
 	c.end.allowReport()
 }
 
+// exit returns the facts from which package takeback decides about the data in the socket.
 func (c *Conn) exit(loss *connection.Loss) takeback.Exit {
-	program := c.client.program() // after an extra connection, it sends the replies
+	// When an extra connection ends, its successor for replies is the program's connection.
+	program := c.client.program()
 	return takeback.Exit{
 		Loss:      loss,
 		HasNext:   program.mayReconnect() && !program.IsClosed(),

@@ -131,7 +131,8 @@ func (c *Conn) release(deadline time.Time) {
 	c.out.mode.store(released)
 }
 
-// isHeldFull reports whether more data is held than nats.go would buffer while it reconnects.
+// isHeldFull reports whether more data is held than nats.go would buffer while it reconnects. It is
+// always true without a reconnect buffer, because the limit is negative then.
 func (c *Conn) isHeldFull() bool {
 	limit := cmp.Or(c.client.cfg.Options.ReconnectBufSize, nats.DefaultReconnectBufSize)
 	return c.out.held.size() > limit

@@ -16,6 +16,9 @@ const (
 	// maxPingSize is the maximum size of a PING or a PONG, including the overhead of TLS or a
 	// WebSocket.
 	maxPingSize = 48
+	// pongsPerRefresh is how often an idle transport reports that the list of servers may have
+	// changed. The program's SetServerPool changes that list without any data from the server.
+	pongsPerRefresh = 4
 )
 
 // ping is an unanswered PING.
@@ -132,7 +135,11 @@ func (l *pingLog) markAnsweredLocked(p *ping, a *liveness.Activity, now time.Tim
 		p.sent = heard
 	}
 	l.confirmedBytes = p.end
-	l.lastPong = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: a.Received.Load()}
+	l.lastPong = liveness.PongTimes{
+		PingSent: p.sent,
+		RTT:      now.Sub(p.sent),
+		Received: a.Received.Load(),
+	}
 	l.answers.Add(p.requested, now)
 	l.newAnswers = append(l.newAnswers, liveness.Answer{Sent: p.sent, At: now})
 	return true
@@ -147,7 +154,7 @@ func (l *pingLog) countPong(received int64) (mayHaveNewServers bool) {
 	hasOtherData := received-l.receivedAtPongs[0] > 2*maxPingSize
 	l.receivedAtPongs = [2]int64{l.receivedAtPongs[1], received}
 	l.numPongs++
-	isPeriodic := l.numPongs%4 == 0 // the program's SetServerPool causes no data
+	isPeriodic := l.numPongs%pongsPerRefresh == 0
 	return hasOtherData || isPeriodic
 }
 

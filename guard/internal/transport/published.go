@@ -22,7 +22,7 @@ type published struct {
 	mu sync.Mutex
 	// Guarded by mu.
 	sent, confirmed connection.Tally
-	beforePing      *connection.Tally // the next PING copies the field sent here; or nil
+	beforePing      *connection.Tally // gets the value of sent at the next PING; or nil
 	takenBack       []byte
 	counted         connection.Tally // the result of unconfirmed at the last recount
 }

@@ -15,21 +15,21 @@ type bufferState uint32
 
 const (
 	bufferUnsent     bufferState = iota // the socket has none of its data
-	bufferPartlySent                    // a write has failed in the middle, and it still has all data
-	bufferKept                          // keepUnflushed has added it to the held data; this is final
+	bufferPartlySent                    // the socket has a part, but the buffer still has all
+	bufferKept                          // keepUnflushed has copied it; this state is final
 )
 
 // keepUnflushed adds nats.go's buffer to the held data. Close calls it.
 func (c *Conn) keepUnflushed() {
-	// nats.go closes the transport during such a write. It then empties the buffer, and closes it
-	// again.
+	// If a write has failed in the middle, nats.go calls Close before it empties the buffer.
+	// Keeping the buffer now would send a part of it twice. nats.go calls Close again afterwards.
 	wasPartlySent := c.out.buffer.change(bufferPartlySent, bufferUnsent)
 	if wasPartlySent {
 		return
 	}
 	nc := c.client.Conn()
-	holdsLock := nc != nil && !c.client.IsClosed()
-	if !holdsLock || !c.CanResend() {
+	natsHoldsLock := nc != nil && !c.client.IsClosed()
+	if !natsHoldsLock || !c.CanResend() {
 		return
 	}
 	isFirst := c.out.buffer.change(bufferUnsent, bufferKept)
@@ -41,9 +41,9 @@ func (c *Conn) keepUnflushed() {
 // CanResend reports whether c keeps unsent messages for a next transport.
 func (c *Conn) CanResend() bool { return c.IsPlain() && c.client.hasReconnectBuffer() }
 
-// Succeed closes the transport before c, and takes over its unsent messages. nats.go must hold its
-// lock.
-func (c *Conn) Succeed(previous *Conn) {
+// TakeOverLocked closes the transport before c, and takes over its unsent messages. nats.go must
+// hold its lock.
+func (c *Conn) TakeOverLocked(previous *Conn) {
 	c.out.previous = previous.out.previous
 	if previous.out.held.size() > 0 || len(previous.out.published.takenBackMessages()) > 0 {
 		c.out.previous = previous

@@ -69,7 +69,7 @@ func (c *Conn) markStale(loss *connection.Loss) *staleness {
 	return s
 }
 
-// MarkAlive ends the stale state, and sends the held data.
+// MarkAlive ends the stale state, and sends the held data. c must be stale.
 func (c *Conn) MarkAlive() {
 	s := c.stale.Swap(nil)
 	close(s.aliveAgain)

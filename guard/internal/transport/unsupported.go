@@ -10,7 +10,9 @@ import (
 
 // withoutUnsupported removes the messages that a server does not accept. why is the reason for the
 // last of them.
-func withoutUnsupported(messages []byte, info search.Info) (kept []byte, dropped connection.Tally, why error) {
+func withoutUnsupported(
+	messages []byte, info search.Info,
+) (kept []byte, dropped connection.Tally, why error) {
 	kept = messages[:0]
 	for len(messages) > 0 {
 		length, _ := takeback.Operation(messages)

@@ -53,6 +53,7 @@ func (c *Conn) runWatcher(w *liveness.Watcher) {
 		if loss == nil {
 			return
 		}
+		// Waiting for a recovery is only useful if the server may have messages for c.
 		mayHaveQueuedMessages := loss.Cause.Stale() && c.host.IsInUse(c)
 		if !mayHaveQueuedMessages {
 			c.End(loss)

@@ -9,6 +9,9 @@
 // the extra one Spare. The [Host] finds the extra connection, and decides when to compare the
 // lines.
 //
+// Package merge has a merge.Sub for each Subscription. Its field Host is that Subscription, and not
+// the [Host] of this package. A comparison visits only the subscriptions that merge calls awake.
+//
 // A message is in its input before nats.go handles a later PONG, or dials again. So the merger
 // first waits for the inputs, and only then draws conclusions from such an event.
 //

@@ -92,7 +92,7 @@ func NewMerger(host Host, nc *nats.Conn, own *transport.Conn) *Merger {
 // Facts has a merger's part of lines.Facts.
 type Facts struct{ HasSubs, HasNews, IsFull bool }
 
-// Facts does not wait.
+// Facts returns the present facts. It does not wait.
 func (m *Merger) Facts() Facts {
 	return Facts{HasSubs: m.hasSubs.Load(), HasNews: m.hasNews.Load(), IsFull: m.isFull.Load()}
 }
@@ -120,7 +120,7 @@ func (m *Merger) post(f func()) {
 	m.posted.add(func() { m.do(f) })
 }
 
-// compareSoon is called after a change.
+// compareSoon requests a comparison from the host, after a change.
 func (m *Merger) compareSoon() {
 	hadNews := m.hasNews.Swap(true)
 	if !hadNews {
@@ -128,8 +128,8 @@ func (m *Merger) compareSoon() {
 	}
 }
 
-// catchUpLocked waits until the messages are merged that have arrived for the subscriptions that
-// are awake. It releases mu meanwhile, so it must run within do.
+// catchUpLocked waits until each awake subscription has merged the messages that have arrived. It
+// releases mu meanwhile, so it must run within do.
 func (m *Merger) catchUpLocked() {
 	inputs := make([]*natsprivate.Input, 0, 2*len(m.subs.Awake()))
 	for _, s := range m.subs.Awake() {
@@ -170,7 +170,8 @@ func (m *Merger) endOwnLocked() {
 	if m.extra != nil {
 		m.extra.isOutdated = true
 	}
-	m.routeRepliesLocked([2]bool{merge.Own: true})
+	inDoubt := [2]bool{merge.Own: true}
+	m.routeRepliesLocked(inDoubt)
 	for _, s := range m.subs.Redial(time.Now()) {
 		s.unsubscribeExtraLocked()
 	}

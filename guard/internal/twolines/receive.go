@@ -10,7 +10,9 @@ import (
 )
 
 // receive merges a batch of messages. The callback of in calls it.
-func (s *Subscription) receive(from merge.Side, in *natsprivate.Input, batch []*nats.Msg, hasGap bool) {
+func (s *Subscription) receive(
+	from merge.Side, in *natsprivate.Input, batch []*nats.Msg, hasGap bool,
+) {
 	m := s.merger
 	m.mu.Lock()
 	defer m.mu.Unlock()
