@@ -91,9 +91,9 @@ func (g *guard) setCandidateLocked(next *candidate) {
 // still be used.
 func (g *guard) takeCandidate(address string) candidate {
 	g.mu.Lock()
-	defer g.mu.Unlock()
 	next := g.candidate
 	g.candidate = nil
+	g.mu.Unlock()
 	fresh := candidate{Target: search.Target{Address: address}}
 	if next == nil {
 		return fresh

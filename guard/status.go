@@ -62,8 +62,8 @@ func (g *guard) status() connection.Status {
 	g.mu.Lock()
 	s := g.current
 	c := g.inUse
-	isOpen := g.latest != nil && !g.latest.HasEnded()
-	if s.State == connection.StateConnecting && isOpen {
+	isLoggedIn := g.latest != nil && g.latest.HasTriedLogin() && !g.latest.HasEnded()
+	if s.State == connection.StateConnecting && isLoggedIn {
 		// nats.Connect has returned, but onConnected was not called yet.
 		c = g.latest
 		s.State = connection.StateConnected

@@ -73,7 +73,11 @@ func (in *Input) forwardBarriers(q *Queue) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.queue = q
-	if *in.messages == 0 && *in.head == nil {
+	if *in.messages > 0 { // the callback will run anyway
+		return
+	}
+	in.moveMarkersLocked()
+	if *in.head == nil {
 		start := new(nats.Msg)
 		*in.head = start
 		*in.tail = start
@@ -98,20 +102,23 @@ func (in *Input) awaitMessage() {
 // awaitMessageLocked forwards barriers until a message is next in nats.go's list, or the
 // subscription has ended.
 func (in *Input) awaitMessageLocked() {
-	for {
-		first := *in.head
-		if first == nil && !*in.isClosed {
-			in.awaitChangeLocked()
-			continue
-		}
-		if first == nil || !isMarker(first) || in.queue.isFinished {
-			return
-		}
-		*in.head = nextLocked(first)
+	in.moveMarkersLocked()
+	for *in.head == nil && !*in.isClosed {
+		in.awaitChangeLocked()
+		in.moveMarkersLocked()
+	}
+}
+
+// moveMarkersLocked moves the barriers at the head of nats.go's list to the queue. Once that has
+// finished, nats.go passes them itself.
+func (in *Input) moveMarkersLocked() {
+	for *in.head != nil && isMarker(*in.head) && !in.queue.isFinished {
+		marker := *in.head
+		*in.head = nextLocked(marker)
 		if *in.head == nil {
 			*in.tail = nil
 		}
-		in.queue.pushLocked(delivery{barrier: barrierOf(first)})
+		in.queue.pushLocked(delivery{barrier: barrierOf(marker)})
 	}
 }
 

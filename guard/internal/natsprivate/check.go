@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -85,6 +86,7 @@ func poll(limit int, isDone func() bool) bool {
 			return true
 		}
 		time.Sleep(time.Millisecond)
+		runtime.Gosched() // a timer lets this goroutine run before those that wait for a CPU
 	}
 	return false
 }

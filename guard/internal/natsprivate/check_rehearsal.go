@@ -35,7 +35,14 @@ func rehearse() (err error) {
 	if err != nil {
 		return err
 	}
-	defer r.own.nc.Close()
+	// After tryDrain, the drain closes this connection within about 100 ms. A Close before that
+	// would keep its goroutine for 5 s in older releases.
+	isDraining := false
+	defer func() {
+		if !isDraining {
+			r.own.nc.Close()
+		}
+	}()
 	r.extra, err = connectToFake()
 	if err != nil {
 		return err
@@ -65,6 +72,7 @@ func rehearse() (err error) {
 			return errors.New(step.failure)
 		}
 	}
+	isDraining = true
 	return nil
 }
 

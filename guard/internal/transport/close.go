@@ -81,11 +81,11 @@ func (c *Conn) linger() {
 	state := c.closing()
 	now := time.Now()
 	switch {
-	case !c.hasUnconfirmedAtClose(): // the server has all messages
+	case !state.IsLate(now), !c.hasUnconfirmedAtClose(): // an ordinary close loses nothing
 	case state.LooksPaused(now):
 		drain := liveness.HalfClose(c.Conn)
 		runForClose(func() { drain(context.Background()) })
-	case state.IsLate(now) && !state.TCP.Known: // the server may as well be dead
+	case !state.TCP.Known: // the server may as well be dead
 		drain := liveness.HalfClose(c.Conn)
 		// May outlive the program's Close. Ends when the server closes the socket, or after 2
 		// minutes.

@@ -32,7 +32,8 @@ type Host interface {
 	// OnEnd is called once, before nats.go learns of the end.
 	OnEnd(*Conn, Ending)
 	// OnClose is called after that, for each Close. Unless the client is closed, nats.go holds its
-	// lock.
+	// lock. Before Client.SetCloseSignal, it may be closed although IsClosed is false. Its counts
+	// and its buffer do not change any more then.
 	OnClose(*Conn)
 }
 

@@ -175,7 +175,7 @@ func (c *Conn) finishWrite(b []byte, written int, err error) (int, error) {
 // while after its server has disappeared. The rest of the data is then held for the next transport,
 // or counts as unconfirmed.
 func (c *Conn) acceptAfterEnd(b []byte, written int) (isAccepted bool) {
-	reconnects := c.HasTriedLogin() && c.client.WillReconnect()
+	reconnects := c.HasTriedLogin() && c.client.mayReconnect()
 	switch {
 	case !reconnects:
 		return c.end.isDraining

@@ -42,6 +42,13 @@ func (r *refusals) forget(t Target, until time.Time) {
 	})
 }
 
+// keepOnly forgets the addresses that are no targets any more. No attempt would do that.
+func (r *refusals) keepOnly(targets []Target) {
+	r.list = slices.DeleteFunc(r.list, func(old refusal) bool {
+		return !slices.ContainsFunc(targets, func(t Target) bool { return t.Address == old.target.Address })
+	})
+}
+
 // latest returns the zero refusal if there is none.
 func (r *refusals) latest() refusal {
 	if len(r.list) == 0 {

@@ -1,8 +1,10 @@
 package search
 
 import (
+	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -42,4 +44,23 @@ func TestHangingLoginCountsAsRefused(t *testing.T) {
 	if s.IsRefused(before) {
 		t.Error("refused after a login has worked")
 	}
+}
+
+// A stopping server refuses the login, and then loses its place in DNS.
+func TestRefusalEndsWithItsTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host := hostOf(func(_ context.Context, address string) *Failure {
+			if address == "old" {
+				return &Failure{Rejected, errors.New("refused")}
+			}
+			return nil
+		})
+		address := "old"
+		host.Targets = func(context.Context) []Target { return []Target{{Address: address}} }
+		host.Failed = func(Target, Failure) { address = "new" }
+		s := New(t.Context(), Request{}, host)
+		if found := s.Find(); found != "new" || s.IsRefused(time.Now()) {
+			t.Errorf("found %q, with the refusals %v", found, s.refusals.list)
+		}
+	})
 }

@@ -186,7 +186,11 @@ func (r *round[C]) awaitFirst(ctx context.Context) (first result[C], ok bool) {
 
 // beginIfDue begins the attempts that are due, and returns the time until the next one.
 func (r *round[C]) beginIfDue(ctx context.Context) (wait time.Duration, isPlanned bool) {
-	for targets := r.host.Targets(ctx); ; {
+	targets := r.host.Targets(ctx)
+	r.mu.Lock()
+	r.refusals.keepOnly(targets)
+	r.mu.Unlock()
+	for {
 		if r.latest != nil && r.latest.isConnected.Load() {
 			r.plan.Connected()
 		}

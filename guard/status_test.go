@@ -1,0 +1,43 @@
+package guard_test
+
+import (
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/guard"
+	"vigil/internal/testsupport/testenv"
+)
+
+// secondTry is a nats.InProcessConnProvider whose first attempt fails.
+type secondTry struct {
+	conn     net.Conn
+	hasTried bool
+}
+
+func (p *secondTry) InProcessConn() (net.Conn, error) {
+	if !p.hasTried {
+		p.hasTried = true
+		return nil, errors.New("no server yet")
+	}
+	return p.conn, nil
+}
+
+// The server accepts the connection, and then hangs. A health check must not pass meanwhile.
+func TestDeafDuringTheFirstLogin(t *testing.T) {
+	t.Parallel()
+	client, server := net.Pipe()
+	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", nats.InProcessServer(&secondTry{conn: client}),
+		nats.Timeout(patience), nats.RetryOnFailedConnect(true), nats.ReconnectWait(time.Millisecond),
+		guard.Option(guard.Config{})))
+	defer nc.Close()
+	defer server.Close()
+	testenv.MustGet[int](t)(io.WriteString(server, "INFO")) // returns when nats.go has read it
+	if _, isDeaf := guard.Status(nc).Deaf(); !isDeaf {
+		t.Errorf("the state is %v", guard.Status(nc).State)
+	}
+}
