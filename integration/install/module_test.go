@@ -146,6 +146,7 @@ import (
 
 	"PATH/connection"
 	"PATH/guard"
+	"PATH/health"
 )
 
 func main() {
@@ -155,6 +156,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer nc.Close()
+	_ = health.Handler(guard.Client(nc))
 	fmt.Println(nats.Version, (<-events).Kind == connection.EventConnected)
 }
 `
