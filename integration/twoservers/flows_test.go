@@ -84,13 +84,36 @@ func (f *flows) feedSecond(isLocal func(n int) bool) *feed {
 	})
 }
 
+// feedUntilPassed starts a feed, and returns when the main line has passed over one message, which
+// the client has not delivered.
+//
+// If a PONG is 30 ms late when that message arrives, the second line rightly delivers it. The feed
+// then keeps another message from the main line.
+func (f *flows) feedUntilPassed() (_ *feed, skipped int) {
+	f.t.Helper()
+	local := make(chan int)
+	feed := f.feedSecond(func(n int) bool {
+		select {
+		case local <- n:
+			return true
+		default:
+			return false
+		}
+	})
+	f.awaitMore(30)
+	testenv.Eventually(f.t, "a message that is passed over", func() bool {
+		skipped = testenv.Await(f.t, "a message for only the second server", local)
+		f.awaitNumber(skipped + 40)
+		return !slices.Contains(f.received(), skipped)
+	})
+	return feed, skipped
+}
+
 func isResumed(e connection.Event) bool { return e.Kind == connection.EventResumed }
 
 func TestFailoverDeliversNoPassedMessage(t *testing.T) {
 	withFlows(t, func(t *testing.T, f *flows) {
-		const skipped = 30
-		feed := f.feedSecond(func(n int) bool { return n == skipped })
-		f.awaitNumber(skipped + 40)
+		feed, skipped := f.feedUntilPassed()
 		f.main.Kill(t)
 		f.awaitEvent("the failover", isResumed)
 		f.awaitNumber(feed.stop())
