@@ -37,9 +37,13 @@ func (c *cluster) connect(urls string, cfg subscriber.Config) *client {
 	cl := &client{t: c.t, cluster: c}
 	cfg.Name, cfg.KeepTrying = clientName, true
 	if cfg.Heartbeat == nil {
-		cfg.Heartbeat = heartbeat.Within(time.Second)
+		cfg.Heartbeat = quickHeartbeat
 	}
+	onEvent := cfg.OnEvent
 	cfg.OnEvent = func(e subscriber.Event) {
+		if onEvent != nil {
+			onEvent(e)
+		}
 		cl.mu.Lock()
 		defer cl.mu.Unlock()
 		cl.events = append(cl.events, e)
@@ -61,6 +65,8 @@ func (c *cluster) connect(urls string, cfg subscriber.Config) *client {
 }
 
 const timeOfDay = "15:04:05.000"
+
+var quickHeartbeat = heartbeat.Within(time.Second)
 
 // patientHeartbeat is for tests in which no connection may become stale, however busy the machine is.
 var patientHeartbeat = heartbeat.Within(time.Minute)

@@ -27,7 +27,7 @@ import (
 // checkFailover crashes the main server of a Redundant subscription while messages flow.
 func checkFailover(c *cluster, cfg subscriber.Config) *client {
 	c.t.Helper()
-	cl := c.connect(c.urls(), cfg)
+	cl := c.connectForFailover(c.urls(), cfg)
 	r := cl.subscribe("numbers", subscriber.Redundant())
 	main, second := cl.awaitProtected()
 	f := c.feed(c.other(main, second), "numbers")
@@ -134,7 +134,7 @@ func TestFailoverBehindBalancer(t *testing.T) {
 	for _, i := range []int{0, 0, 1, 2} { // the first attempt at a second line reaches the main server again
 		targets = append(targets, strings.TrimPrefix(c.brokers[i].URL(), "nats://"))
 	}
-	cl := c.connect("nats://"+startRelay(t, targets...).address, subscriber.Config{IgnoreAnnounced: true})
+	cl := c.connectForFailover("nats://"+startRelay(t, targets...).address, subscriber.Config{IgnoreAnnounced: true})
 	r := cl.subscribe("numbers", subscriber.Redundant())
 	cl.awaitEvent(subscriber.EventProtected, nil)
 	i := slices.IndexFunc(c.brokers, func(b *brokertest.Broker) bool { return natstest.Server(t, b).Name() == cl.Status().ServerName })
@@ -160,7 +160,7 @@ func TestFailoverWithLargeMessages(t *testing.T) {
 	t.Parallel()
 	const size = 1 << 20
 	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{})
+	cl := c.connectForFailover(c.urls(), subscriber.Config{})
 	r := cl.subscribe("numbers", subscriber.Redundant())
 	main, second := cl.awaitProtected()
 	gap := testenv.Pick[time.Duration](200, 200, 20) * time.Millisecond
@@ -176,7 +176,7 @@ func TestFailoverWithLargeMessages(t *testing.T) {
 func TestFailoverWithBlockedHandler(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{})
+	cl := c.connectForFailover(c.urls(), subscriber.Config{})
 	gate := make(chan struct{})
 	open := sync.OnceFunc(func() { close(gate) })
 	defer open()
@@ -238,7 +238,7 @@ func TestRespondWhileMainServerIsDead(t *testing.T) {
 func TestRespondDuringFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{})
+	cl := c.connectForFailover(c.urls(), subscriber.Config{})
 	ctx := patient(t)
 	r := cl.subscribeFunc("echo", func(m *subscriber.Msg) {
 		if err := m.Respond(ctx, m.Data); err != nil {

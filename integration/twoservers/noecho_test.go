@@ -37,7 +37,7 @@ func (c *client) subscribeToOthers(opts ...subscriber.Option) *receiver {
 func TestNoEchoInFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{NoEcho: true})
+	cl := c.connectForFailover(c.urls(), subscriber.Config{NoEcho: true})
 	r := cl.subscribeToOthers(subscriber.Redundant())
 	own := cl.startOwnFeed("numbers.own")
 	main, second := cl.awaitProtected()
@@ -52,11 +52,11 @@ func TestNoEchoInFailover(t *testing.T) {
 	cl.wantNo(subscriber.EventLinesDiffer)
 }
 
+// This test is not parallel: a move has a deaf window unless the lines are in step within 2 s. On a
+// busy machine, the clusters of other tests can delay a single round trip by most of that time.
 func TestNoEchoInLameDuckMode(t *testing.T) {
-	t.Parallel()
 	for name, opts := range map[string][]subscriber.Option{"default": nil, "Redundant": {subscriber.Redundant()}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			c := startCluster(t, 3, natstest.Config{})
 			main := c.brokers[0]
 			witness := listen(t, c.direct(c.brokers[2]), "numbers.own", "")

@@ -36,7 +36,7 @@ func (c *cluster) awaitSubjects(b *brokertest.Broker, want ...string) {
 func TestMaxMessagesAcrossFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{})
+	cl := c.connectForFailover(c.urls(), subscriber.Config{})
 	const early, late = 15, 30
 	limited := map[int]*receiver{
 		early: cl.subscribe("numbers", subscriber.Redundant(), subscriber.MaxMessages(early)),
