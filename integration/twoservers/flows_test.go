@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -92,18 +93,21 @@ func (f *flows) feedSecond(isLocal func(n int) bool) *feed {
 func (f *flows) feedUntilPassed() (_ *feed, skipped int) {
 	f.t.Helper()
 	local := make(chan int)
-	feed := f.feedSecond(func(n int) bool {
+	feed := startFeed(f.t, usualGap, func(n int) error {
 		select {
 		case local <- n:
-			return true
+			err := publishTo(f.atSecond, 16, "flow.local")(n)
+			// For 250 ms, the difference looks like lag: a doubt would deliver n after newer messages.
+			time.Sleep(500 * time.Millisecond)
+			return err
 		default:
-			return false
+			return publishTo(f.atSecond, 16, "flow.all")(n)
 		}
 	})
 	f.awaitMore(30)
 	testenv.Eventually(f.t, "a message that is passed over", func() bool {
 		skipped = testenv.Await(f.t, "a message for only the second server", local)
-		f.awaitNumber(skipped + 40)
+		f.awaitNumber(skipped + 25)
 		return !slices.Contains(f.received(), skipped)
 	})
 	return feed, skipped
