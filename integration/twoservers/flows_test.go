@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -84,13 +85,39 @@ func (f *flows) feedSecond(isLocal func(n int) bool) *feed {
 	})
 }
 
+// feedUntilPassed starts a feed, and returns when the main line has passed over one message, which
+// the client has not delivered.
+//
+// If a PONG is 30 ms late when that message arrives, the second line rightly delivers it. The feed
+// then keeps another message from the main line.
+func (f *flows) feedUntilPassed() (_ *feed, skipped int) {
+	f.t.Helper()
+	local := make(chan int)
+	feed := startFeed(f.t, usualGap, func(n int) error {
+		select {
+		case local <- n:
+			err := publishTo(f.atSecond, 16, "flow.local")(n)
+			// For 250 ms, the difference looks like lag: a doubt would deliver n after newer messages.
+			time.Sleep(500 * time.Millisecond)
+			return err
+		default:
+			return publishTo(f.atSecond, 16, "flow.all")(n)
+		}
+	})
+	f.awaitMore(30)
+	testenv.Eventually(f.t, "a message that is passed over", func() bool {
+		skipped = testenv.Await(f.t, "a message for only the second server", local)
+		f.awaitNumber(skipped + 25)
+		return !slices.Contains(f.received(), skipped)
+	})
+	return feed, skipped
+}
+
 func isResumed(e connection.Event) bool { return e.Kind == connection.EventResumed }
 
 func TestFailoverDeliversNoPassedMessage(t *testing.T) {
 	withFlows(t, func(t *testing.T, f *flows) {
-		const skipped = 30
-		feed := f.feedSecond(func(n int) bool { return n == skipped })
-		f.awaitNumber(skipped + 40)
+		feed, skipped := f.feedUntilPassed()
 		f.main.Kill(t)
 		f.awaitEvent("the failover", isResumed)
 		f.awaitNumber(feed.stop())
