@@ -63,7 +63,10 @@ func TestCompactionInSteps(t *testing.T) {
 		for p.store.Urgent() {
 			mustCommit(t, p.store)
 		}
-		for _, seg := range p.store.Streams()["A"].segments[1:] { // DropBefore does not compact the first one
+		for i, seg := range p.store.Streams()["A"].segments {
+			if i == 0 { // DropBefore does not compact the first one
+				continue
+			}
 			if seg.full && seg.liveSize < seg.size/2 {
 				t.Errorf("seed %d: only %d of %d bytes of a segment are in use", seed, seg.liveSize, seg.size)
 			}
