@@ -50,7 +50,21 @@ func (st *Stream) Extent(f Filter) (first, last, count uint64) {
 
 // PrepareExtent does a part of the work of Extent. It returns true if Extent then needs little time.
 func (st *Stream) PrepareExtent(f Filter, budget Budget) (ready bool) {
-	return st.subjects.selectsFew(f) || st.advanceExtent(f, budget) != nil
+	if !st.subjects.selectsFew(f) {
+		return st.advanceExtent(f, budget) != nil
+	}
+	if st.KnowsAllLast() { // otherwise a caller of PrepareLast may still need the extent
+		st.releaseExtent(f)
+	}
+	return true
+}
+
+// releaseExtent records that no caller needs further steps for a filter, because the stream has
+// changed so that the index has the answer. Otherwise the extent would be updated until maxIdle.
+func (st *Stream) releaseExtent(f Filter) {
+	if x := st.extentOf(f); x != nil {
+		x.unfinished = false
+	}
 }
 
 // advanceExtent continues the extent of a filter. It returns nil if that needs further calls.
@@ -146,6 +160,7 @@ func (st *Stream) PrepareLast(f Filter, budget Budget) (ready bool) {
 		return st.PrepareLastOf([]byte(f[0]), budget)
 	}
 	if st.indexHasLast(f) {
+		st.releaseExtent(f)
 		return true
 	}
 	x := st.advanceExtent(f, budget)

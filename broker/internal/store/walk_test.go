@@ -64,7 +64,7 @@ func (c *changingStream) selected(f Filter) (seqs []uint64, last map[string]uint
 var walkFilters = []Filter{{"s.>"}, {"s.*.a"}, {"*.7.*", "s.*.b", "s.1.c"}, {"s.3.a"}, {"*.none"}}
 
 func TestExtentAndLastWhileChanging(t *testing.T) {
-	for seed := range uint64(testenv.Pick(4, 20, 500)) {
+	for seed := range uint64(testenv.Pick(4, 100, 500)) {
 		c := newChangingStream(t, seed, small(vfs.Memory()))
 		for round := range 20 {
 			f := walkFilters[round%len(walkFilters)]
