@@ -25,6 +25,9 @@ func startTest(tb testing.TB, cfg Config) *Broker {
 	if cfg.Listener == nil && cfg.Port == 0 {
 		cfg.Port = RandomPort
 	}
+	if cfg.PingInterval == 0 { // a rawConn answers no PING, so the default would close it after 30 s
+		cfg.PingInterval = time.Hour
+	}
 	b, err := Start(WithLongLogins(cfg))
 	if err != nil {
 		tb.Fatal(err)
