@@ -12,6 +12,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/internal/testsupport/testenv"
 )
 
 // checkLedger waits until no memory is charged to any client.
@@ -73,6 +74,22 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 	conn.Close()
 	awaitCount(t, b, 0)
 	checkLedger(t, b)
+}
+
+// A read often ends inside an operation. If the client were then charged for the whole read buffer,
+// it could be evicted before clients that keep such a buffer.
+func TestShortRestOfAReadIsChargedLittle(t *testing.T) {
+	b := startTest(t, Config{})
+	conn := rawConn(t, b)
+	if _, err := io.WriteString(conn, "PUB a 5\r\nhel"); err != nil {
+		t.Fatal(err)
+	}
+	testenv.Eventually(t, "the rest is charged", func() bool { return b.clientOf(conn).Memory.Held() > 0 })
+	rawFlush(t, conn, "lo\r\n")
+	const limit = 4 * mem.MinBuffer
+	if _, peak := b.MemoryHeld(); peak > limit {
+		t.Errorf("up to %d bytes were charged, want at most %d", peak, limit)
+	}
 }
 
 // The client that holds the most memory is closed with the right reason, and its memory

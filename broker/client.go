@@ -277,7 +277,11 @@ func (c *client) parse() *closing.Violation {
 			return v
 		}
 	}
-	c.in.Consumed(parsed)
+	if c.isPolled() {
+		c.in.ConsumeAndShrink(parsed)
+	} else { // its goroutine needs the buffer at once, for the next read
+		c.in.Consumed(parsed)
+	}
 	c.EndBatch()
 	return nil
 }

@@ -170,7 +170,6 @@ func (c *client) resumeAfterLogin() (left uint32) {
 	if c.pending == login { // Reload has made the check unnecessary
 		c.pending = nil
 	}
-	c.in.Shrink()
 	return login.events | syscall.EPOLLIN
 }
 

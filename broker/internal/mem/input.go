@@ -41,8 +41,8 @@ func (in *Input) Space(size int) []byte {
 func (in *Input) Shrink() {
 	if cap(in.buf) > max(MinBuffer, 4*len(in.buf)) {
 		in.move(len(in.buf))
-		in.updateMemory()
 	}
+	in.updateMemory()
 }
 
 // Release drops the unparsed data and frees the buffer.
@@ -68,9 +68,21 @@ func (in *Input) Received(n int) { in.buf = in.buf[:len(in.buf)+n] }
 
 // Consumed removes the first n bytes, which were parsed.
 func (in *Input) Consumed(n int) {
+	in.remove(n)
+	in.updateMemory()
+}
+
+// ConsumeAndShrink is like Consumed followed by Shrink, but counts only the smaller buffer. If the
+// large one counted even for a moment, a client could be evicted for a rest of a few bytes.
+func (in *Input) ConsumeAndShrink(n int) {
+	in.remove(n)
+	in.Shrink()
+}
+
+// remove removes the first n bytes.
+func (in *Input) remove(n int) {
 	rest := copy(in.buf, in.buf[n:])
 	in.buf = in.buf[:rest]
-	in.updateMemory()
 }
 
 // NewInput returns an empty read buffer whose memory counts for an account.
