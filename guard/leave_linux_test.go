@@ -15,7 +15,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
@@ -65,7 +64,8 @@ func TestPausedServerReadsLater(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	url, paused := startPausingServer(t, ca.Server("127.0.0.1"))
-	nc, r, allowOthers := connectAtHome(t, []string{url, natstest.Start(t).URL()}, func(o *nats.Options) error {
+	next := natsserver.Start(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()})
+	nc, r, allowOthers := connectAtHome(t, []string{url, next.ClientURL()}, func(o *nats.Options) error {
 		o.TLSConfig = ca.Client()
 		return nil
 	})
