@@ -118,11 +118,14 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 	t.Parallel()
 	url, paused := startPausingServer(t, nil)
-	nc, r := connectQuick(t, url, nats.FlusherTimeout(time.Hour), nats.ReconnectBufSize(64<<20))
+	// While a server refuses the login, the guard keeps the stale connection, however long the publishing takes.
+	refusing := natsserver.Start(t, server.Options{Authorization: "secret"})
+	nc, r := connectQuick(t, url+","+refusing.ClientURL(), nats.DontRandomize(), nats.FlusherTimeout(time.Hour), nats.ReconnectBufSize(64<<20))
 	c := testenv.Await(t, "the login", paused)
 	defer c.Close()
 	r.awaitNow(connection.EventLost)
-	const published = 20_000
+	r.awaitRetryFor("authorization violation")
+	const published = 8000 // twice the largest send buffer that Linux has by default
 	payload := make([]byte, 1000)
 	for range published {
 		testenv.Must(t, nc.Publish("orders", payload))
