@@ -126,7 +126,7 @@ func (g *guard) dialForNATS(network, address string) (net.Conn, error) {
 const shortDialTimeout = 500 * time.Millisecond
 
 // dialTimeout returns how long nats.go's dial of address may take. timeout is the limit from its
-// options, or 0 for none.
+// options; 0 means no limit.
 func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()

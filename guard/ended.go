@@ -31,8 +31,7 @@ func lastErrorOf(nc *nats.Conn) error {
 	return err
 }
 
-// reason returns why nats.go does not reconnect any more, or nil if the program has closed the
-// connection.
+// reason returns the error for EventClosed, or nil if the program has closed the connection.
 func (c closure) reason(now time.Time) error {
 	err := c.lastError
 	switch {

@@ -34,7 +34,7 @@ func (g *guard) recheckOfLocked(c *transport.Conn) recheck {
 		needsLogin: g.clientSpeaksFirst(u),
 	}
 	if g.hooks.dialer != nil {
-		r.dial = dialBeside(c.Conn, r.needsLogin)
+		r.dial = dialDirectly(c.Conn, r.needsLogin)
 	}
 	if r.dial == nil {
 		return recheck{}
@@ -47,13 +47,13 @@ func (g *guard) recheckOfLocked(c *transport.Conn) recheck {
 	return r
 }
 
-// dialBeside returns a dialFunc for the peer of old, which the program's own dialer has made. That
-// dialer cannot be used: its call cannot be cancelled, and nats.go's next dial would have to wait
-// for it.
+// dialDirectly returns a dialFunc for the peer of old, which the program's own dialer has made.
+// That dialer cannot be used: its call cannot be cancelled, and nats.go's next dial would have to
+// wait for it.
 //
 // The result is nil if old is no TCP connection. It is also nil for a login if the dialer has
 // wrapped the socket, because the wrapper may encrypt it.
-func dialBeside(old net.Conn, needsLogin bool) dialFunc {
+func dialDirectly(old net.Conn, needsLogin bool) dialFunc {
 	local, isTCP := old.LocalAddr().(*net.TCPAddr)
 	_, isBare := old.(*net.TCPConn)
 	if !isTCP || local == nil || local.Port == 0 {

@@ -7,7 +7,7 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
-func TestDialBeside(t *testing.T) {
+func TestDialDirectly(t *testing.T) {
 	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
 	bare := testenv.MustGet[net.Conn](t)(net.Dial("tcp", l.Addr().String()))
@@ -20,12 +20,12 @@ func TestDialBeside(t *testing.T) {
 		needsLogin, canDial bool
 	}{
 		{"a socket", bare, false, true},
-		{"a login beside a socket", bare, true, true},
+		{"a login with a socket", bare, true, true},
 		{"a wrapped socket", wrapped, false, true},
-		{"a login beside a wrapper that may encrypt", wrapped, true, false},
+		{"a login with a wrapper that may encrypt", wrapped, true, false},
 		{"no TCP", pipe, false, false},
 	} {
-		dial := dialBeside(tc.old, tc.needsLogin)
+		dial := dialDirectly(tc.old, tc.needsLogin)
 		if canDial := dial != nil; canDial != tc.canDial {
 			t.Errorf("%s: can dial: %t", tc.name, canDial)
 		}

@@ -88,7 +88,7 @@ func TestReliesOnNATSGo(t *testing.T) {
 		nats.CustomReconnectDelay(func(n int) time.Duration { delays <- n; return 0 }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { told <- err }))
 	if err != nil {
-		t.Fatalf("nats.go %s: a UserJWT hook that returns nothing is no longer as none: look at hookLogin in hooks.go: %v", nats.Version, err)
+		t.Fatalf("nats.go %s: an empty JWT from UserJWT makes the login fail: look at hookLogin in hooks.go: %v", nats.Version, err)
 	}
 	defer nc.Close()
 	if n := w.logins.Load(); n != 1 {

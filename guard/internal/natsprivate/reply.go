@@ -12,7 +12,7 @@ import (
 // reply only on a connection that has got the request. So a reply uses the connection that has
 // brought the request, as long as that one works.
 
-// Replies describes the extra connection for Queue.Add. The zero value means that there is none.
+// Replies describes the extra connection for Queue.Add. It is zero without such a connection.
 type Replies struct {
 	Route  *ReplyRoute
 	HasAll bool // it also gets each request that the program's connection brings

@@ -49,7 +49,7 @@ func (r *refusals) keepOnly(targets []Target) {
 	})
 }
 
-// latest returns the zero refusal if there is none.
+// latest returns the zero refusal if no server has refused.
 func (r *refusals) latest() refusal {
 	if len(r.list) == 0 {
 		return refusal{}
