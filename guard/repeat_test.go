@@ -115,7 +115,7 @@ func TestRepeatAfterConnectionClosed(t *testing.T) {
 
 func TestRepeatErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
+		nc, r := connectInMemory(t, natstest.Start(t), guard.Config{})
 		for first, repeats := range map[error]int64{
 			nats.ErrTimeout: 1, nats.ErrDisconnected: 1, nats.ErrNoStreamResponse: 1, jetstream.ErrNoStreamResponse: 1,
 			nats.ErrConnectionReconnecting: 1, nats.ErrFetchDisconnected: 1, nats.ErrHeadersNotSupported: 0,
@@ -143,6 +143,7 @@ func TestRepeatErrors(t *testing.T) {
 		if err := repeatRequest(t, nc); !errors.Is(err, nats.ErrConnectionDraining) {
 			t.Errorf("with Drain: %v", err)
 		}
+		r.await(connection.EventClosed, 1) // the call can end before the drain does
 		if err := repeatRequest(t, nc); !errors.Is(err, nats.ErrConnectionClosed) {
 			t.Errorf("closed: %v", err)
 		}
