@@ -48,11 +48,12 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	if g.isUsedTwice() {
 		return nil, errUsedTwice
 	}
+	g.mu.Lock()
+	g.numDials++
 	if nc := g.client.Conn(); nc != nil { // nats.MaxReconnects may come after guard.Option
-		g.mu.Lock()
 		continueAfterRefusals(&nc.Opts)
-		g.mu.Unlock()
 	}
+	g.mu.Unlock()
 	if extra, ok := g.hooks.dialer.(*extraDialer); ok { // nats.go has only the host name
 		address = extra.attempt.Address
 	}

@@ -105,6 +105,7 @@ type guard struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
+	numDials  int               // of nats.go
 	latest    *transport.Conn   // dialled last; nil before the first dial
 	inUse     *transport.Conn   // has its subscriptions confirmed, and is not lost; or nil
 	current   connection.Status // without the fields that the transport in use sets

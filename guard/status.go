@@ -62,8 +62,10 @@ func (g *guard) status() connection.Status {
 	g.mu.Lock()
 	s := g.current
 	c := g.inUse
-	isLoggedIn := g.latest != nil && g.latest.HasTriedLogin() && !g.latest.HasEnded()
-	if s.State == connection.StateConnecting && isLoggedIn {
+	isOpenAfterLogin := g.latest != nil && g.latest.HasTriedLogin() && !g.latest.HasEnded()
+	// While nats.go retries, it leaves the transport of a failed login open.
+	mayHaveFailed := g.hooks.options.RetryOnFailedConnect && g.numDials > 1
+	if s.State == connection.StateConnecting && isOpenAfterLogin && !mayHaveFailed {
 		// nats.Connect has returned, but onConnected was not called yet.
 		c = g.latest
 		s.State = connection.StateConnected
