@@ -30,12 +30,12 @@
 // If Step is called later than half an Interval after Next, this process did not run: it was
 // stopped, the machine was suspended, or there was no CPU time. Answers may be in the socket
 // unread, and probes were not sent. So the unanswered probes are discarded, one is due at once, and
-// a new round starts.
+// a new round starts. After three such pauses in one silence, a Schedule keeps each probe after
+// which the process has run for a whole Interval.
 //
-// This has a price. If a process gets so little CPU time that every single Step is late, it never
-// detects a dead peer. That is intended: such a process cannot distinguish a dead peer from its own
-// delay, and a false alarm costs a healthy connection. Evidence has the number of pauses and the
-// longest delay.
+// This has a price. A process that never runs for a whole Interval never detects a dead peer. That
+// is intended: such a process cannot distinguish a dead peer from its own delay, and a false alarm
+// costs a healthy connection. Evidence has the number of pauses and the longest delay.
 //
 // A pause does not make a peer suspect. It does not make a suspect peer alive either, because that
 // would look like a recovery.

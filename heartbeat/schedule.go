@@ -31,12 +31,12 @@ type Schedule struct {
 // must stay small.
 //
 // The probes of a silence belong to a round. A pause of this process starts a new round, and the
-// probes of earlier rounds no longer count.
+// probes of earlier rounds no longer count. After maxRestarts pauses, the round continues instead.
 type silence struct {
 	start                 time.Duration // when the first probe of this round is due
 	firstProbe, lastProbe time.Duration // when Step returned Probe for the first and last time in this round
 	maxLate               time.Duration // how late Step was called, at most
-	pauses                uint16        // number of pauses of this process, each of which has ended a round; stops counting at its maximum
+	pauses                uint16        // number of pauses of this process; stops counting at its maximum
 	probes                uint16        // scheduled probes of this round; never more than probeLimit
 	extra                 uint16        // other probes of this round, from Burst and Hint; probes + extra <= 2 × maxProbes
 	hinted                bool          // Hint or Resumed made a probe due before start. Until that probe is sent, lastProbe holds its due time.
@@ -111,6 +111,18 @@ func (s *silence) restart(elapsed time.Duration) {
 	s.start, s.probes, s.extra, s.hinted = elapsed, 0, 0, false
 }
 
+// maxRestarts limits the new rounds of one silence. A process that is stopped again and again would
+// never complete a round, and never detect a dead peer.
+const maxRestarts = 3
+
+// continueRound is called if this process did not run until elapsed. Only the last probe is sent
+// again: the process ran for a whole interval after each of the others.
+func (s *silence) continueRound(elapsed, interval time.Duration) {
+	completed := s.probes - 1
+	s.restart(elapsed - time.Duration(completed)*interval)
+	s.probes = completed
+}
+
 // Calm is for programs with thousands of connections to one server. If hundreds of answers are late although
 // the server has received the probes, the server is overloaded, and more probes would make that worse.
 // Calm(true) at once makes all times of the schedule four times as long, and omits the probes of Burst.
@@ -154,8 +166,9 @@ func (d *Schedule) Promise() Promise {
 
 // Step returns the Action for now: nothing, send a probe, or close the connection to a dead peer. Call it at
 // the time that Next returns. Before that time, it returns None. If it is called more than half an Interval
-// late, the program itself was stopped: unanswered probes no longer count, and a new one is due. Once it has
-// returned Dead, it always returns Dead.
+// late, the program itself was stopped: unanswered probes no longer count, and a new one is due. From the
+// fourth such pause in one silence on, only the last probe does not count. Once Step has returned Dead, it
+// always returns Dead.
 func (d *Schedule) Step(now time.Time) Action {
 	if d.dead {
 		return Dead
@@ -168,8 +181,11 @@ func (d *Schedule) Step(now time.Time) Action {
 
 	late := elapsed - d.due()
 	s := &d.silence
+	wasStopped := late > d.interval/2
 	switch {
-	case late > d.interval/2: // this process was stopped
+	case wasStopped && s.pauses >= maxRestarts && s.probes > 0:
+		s.continueRound(elapsed, d.spacing())
+	case wasStopped:
 		// After a Hint, a probe may be due before start. If that probe is late, the new round must
 		// still not begin before start, or the peer would be declared dead too soon.
 		s.restart(max(elapsed, s.start))
@@ -231,7 +247,7 @@ func (d *Schedule) isBursting() bool {
 // After the last probe, it is the time at which the peer is declared dead.
 //
 // Each Step handles only one scheduled time. That is enough: if a Step is more than half an
-// Interval late, a new round starts. So a second scheduled time cannot have passed as well.
+// Interval late, the schedule moves. So a second scheduled time cannot have passed as well.
 func (d *Schedule) nextScheduled() time.Duration {
 	return d.silence.start + time.Duration(d.silence.probes)*d.spacing()
 }
@@ -277,8 +293,8 @@ type Evidence struct {
 	Probes                int       // unanswered probes
 	FirstProbe, LastProbe time.Time // when the first and the last of them were sent; zero if there are none
 
-	// Pauses counts how often since LastHeard this program itself was stopped, so that the count of
-	// probes started again. Late is the longest delay of a Step since LastHeard.
+	// Pauses counts how often since LastHeard this program itself was stopped, so that probes
+	// were sent again. Late is the longest delay of a Step since LastHeard.
 	Pauses int
 	Late   time.Duration
 }

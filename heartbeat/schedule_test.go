@@ -142,6 +142,26 @@ func TestPause(t *testing.T) {
 	})
 }
 
+// A process that is stopped again and again still detects a dead peer, although it never runs for
+// a whole round.
+func TestRegularPauses(t *testing.T) {
+	const running, period = 500 * time.Millisecond, 800 * time.Millisecond
+	d := NewSchedule(Default(), epoch)
+	for {
+		elapsed := d.Next().Sub(epoch)
+		if elapsed%period > running {
+			elapsed = elapsed.Truncate(period) + period
+		}
+		if elapsed > 10*period {
+			t.Fatalf("not dead after %v: %+v", elapsed, d.Evidence(epoch.Add(elapsed)))
+		}
+		action := d.Step(epoch.Add(elapsed))
+		if action == Dead {
+			return
+		}
+	}
+}
+
 // A Schedule that was created with the zero time starts again at the first real time.
 func TestClockThatWasNotSet(t *testing.T) {
 	d := NewSchedule(Default(), time.Time{})
