@@ -64,3 +64,13 @@ func isPossible(info *unix.TCPInfo, read, written int64) bool {
 	// Each byte that was written is acknowledged, in flight or unsent.
 	return info.Unacked > 0 || uint64(written) <= info.Bytes_acked+uint64(info.Notsent_bytes)
 }
+
+// HasPeerClosed reports whether a FIN or a reset has arrived, even if no read has returned it yet.
+func HasPeerClosed(nc net.Conn) bool {
+	var info *unix.TCPInfo
+	err := control(nc, func(fd int) (err error) {
+		info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		return err
+	})
+	return err == nil && (info.State == unix.BPF_TCP_CLOSE_WAIT || info.State == unix.BPF_TCP_CLOSE)
+}

@@ -30,6 +30,7 @@ func (s *session) awaitStop() {
 	if !s.await(s.proxy.shutdown.begun.Done()) {
 		return
 	}
+	s.wasOpenAtStop.Store(!liveness.HasPeerClosed(s.client.Conn))
 	if isLoggedIn := s.loggingIn.Err() != nil; isLoggedIn {
 		s.awaitBacklog()
 		s.flushClient()

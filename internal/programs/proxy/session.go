@@ -39,6 +39,7 @@ type session struct {
 	fatalErr          atomic.Pointer[string] // the text of the server's last operation, if that is an -ERR before a close
 	lingers           atomic.Bool
 	wasLostBeforeStop atomic.Bool
+	wasOpenAtStop     atomic.Bool  // the client had not closed its connection when the stop began
 	hasPinged         atomic.Bool  // the client has sent a PING
 	maxPayload        atomic.Int64 // from the server's latest INFO
 
@@ -180,7 +181,9 @@ func (s *session) finish(e ending) {
 		s.proxy.dialer.servers.markServing(s.server.address)
 	}
 	undelivered := e.discarded
-	if e.inStop && (e.isCutOff() || s.client.wasReset(e.clientErr)) {
+	// A client that has closed before the stop wants no more messages. Its kernel resets the stop's PING.
+	hasLeftUnread := s.wasOpenAtStop.Load() && s.client.wasReset(e.clientErr)
+	if hasLeftUnread || e.inStop && e.isCutOff() {
 		undelivered = s.client.unconfirmed()
 	}
 	s.proxy.shutdown.undelivered.Add(undelivered)
