@@ -90,6 +90,7 @@ func (d *driver) addMergerFactsLocked(f *lines.Facts, m *twolines.Merger, now ti
 		line := x.Transport.Line(m.Silence(merge.Spare), now)
 		line.Server = x.Server
 		line.HasFailed = x.HasFailed()
+		line.MayRevive = !x.Transport.HasEnded()
 		f.Lines[merge.Spare] = line
 	}
 	if d.own != nil {

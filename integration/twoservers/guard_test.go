@@ -18,6 +18,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
 )
@@ -127,6 +128,31 @@ func TestGuardMissesNothing(t *testing.T) {
 	if connects.Load() != 1 || closes.Load() != 0 {
 		t.Errorf("the program's handlers got %d connects and %d closes, want 1 and 0", connects.Load(), closes.Load())
 	}
+}
+
+// The program's server is gone, and then the second one pauses. Only the extra connection can still
+// bring the messages of that time.
+func TestGuardKeepsItsLastLine(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	c := startCluster(t, 2, natstest.Config{})
+	g := c.connectGuarded()
+	own, extra := g.awaitProtected()
+	wantAll := g.feed(extra)
+	var witness eventlog.Log
+	slower := guard.Config{Heartbeat: heartbeat.Within(3 * time.Second), OnEvent: witness.Add}
+	t.Cleanup(testenv.MustGet[*nats.Conn](t)(nats.Connect(extra.URL(), guard.Option(slower))).Close)
+
+	extra.RefuseConnects(t)
+	own.Crash(t)
+	g.events.Nth(t, connection.EventLost, 1)
+	extra.Freeze(t)
+	witness.Nth(t, connection.EventLost, 1) // so the extra connection is stale, too
+	extra.Thaw(t)
+	witness.Nth(t, connection.EventResumed, 1)
+	extra.Heal(t)
+	g.events.Nth(t, connection.EventResumed, 1)
+	wantAll()
 }
 
 func TestGuardClosesExtraConnection(t *testing.T) {

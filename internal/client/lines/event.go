@@ -77,6 +77,7 @@ type Line struct {
 	Doubt     liveness.Doubt
 	Answered  time.Time // as liveness.Answers.Sent
 	HasFailed bool      // only for the spare line: it is stale, or has ended
+	MayRevive bool      // with HasFailed: it is only stale, so its queued messages may still arrive
 }
 
 // Server describes the server of a connection.

@@ -105,7 +105,10 @@ func (h *host) describe(side merge.Side, c *conn) lines.Line {
 	d := h.flows[side]
 	d.Heard, d.Asked, d.MinRTT = c.heard, c.askedAt(), c.answers.MinRTT
 	d.Excuse(h.now(), h.isProgramSlow)
-	return lines.Line{Server: c.info, Doubt: d, Answered: c.answers.Sent, HasFailed: !c.isOpen() || c.stale != nil}
+	line := lines.Line{Server: c.info, Doubt: d, Answered: c.answers.Sent}
+	line.HasFailed = !c.isOpen() || c.stale != nil
+	line.MayRevive = c.isOpen() && !h.config.Adopts
+	return line
 }
 
 func (h *host) reportNews() {

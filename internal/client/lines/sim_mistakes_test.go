@@ -57,7 +57,7 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 	{"the spare line ends with the own one", "kill", "lines/spare.go",
 		"!hasLatestMessages && isUseless", "(hasLatestMessages || isUseless)"},
 	{"a failed spare line is kept", "second server fails first", "lines/spare.go",
-		"spare.HasFailed || ", ""},
+		"hasFailed || ", "hasFailed && false || "},
 	{"the guard leaves a paused server", "guard waits for a paused server", "lines/own.go",
 		"m.facts.PausedWait", "0"},
 	{"both lines stay at one server", "guard moves to the second server", "lines/move.go",

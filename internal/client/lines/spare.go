@@ -75,7 +75,10 @@ func (m *Machine) dropUselessSpare() {
 	isOwnEnding := m.own.state != open || m.own.leaving.hasBegun()
 	hasLatestMessages := m.cfg.Adopts && isOwnEnding
 	isSuitable := m.spare.hasOldLogin || spare.Server.CanReplace(own.Server, m.isLost())
-	isUseless := spare.HasFailed || !isSuitable
+	// If both lines are silent, either server may continue, with the messages that it has queued.
+	mayHaveMore := spare.MayRevive && m.isLost()
+	hasFailed := spare.HasFailed && !mayHaveMore
+	isUseless := hasFailed || !isSuitable
 	if m.spare.isOpen() && !hasLatestMessages && isUseless {
 		m.closeSpare(spareFailed)
 	}
