@@ -57,6 +57,8 @@ func (p *healthyPair) end(t *testing.T) {
 	for range 2 {
 		if err := <-p.failed; err != nil {
 			t.Errorf("the healthy pair: %v", err)
+			p.pub.Close() // the other goroutine would wait for the one that has failed
+			p.sub.Close()
 		}
 	}
 }
