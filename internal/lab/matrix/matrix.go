@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -88,18 +89,19 @@ const (
 	// maxNodeClients limits the clients that run in Node. Each needs much CPU time to start: if many start together, some
 	// exceed their timeout, and the other trials are disturbed.
 	maxNodeClients = 18
-	// maxHeavy is the maximum number of heavy trials: those that keep the machine busy. A full matrix uses maxHeavyFull
-	// instead: there a trial takes a quarter of an hour, but keeps the machine busy for only some seconds of it.
-	maxHeavy     = 1
+	// maxHeavyFull limits the heavy trials of a full matrix, each of which takes a quarter of an hour.
 	maxHeavyFull = 4
+	// cpusPerHeavy is the number of CPUs that a heavy trial needs. Its clients publish during the whole fault.
+	cpusPerHeavy = 2
 )
 
-// maxHeavyTrials returns how many heavy trials may run at the same time.
+// maxHeavyTrials returns how many heavy trials may run at the same time: those that keep the machine busy.
 func (m Matrix) maxHeavyTrials() int {
-	if m.Full {
-		return maxHeavyFull
+	if !m.Full {
+		return 1
 	}
-	return maxHeavy
+	fitting := runtime.GOMAXPROCS(0) / cpusPerHeavy
+	return min(max(fitting, 1), maxHeavyFull)
 }
 
 // quickContenders are the clients of a quick matrix.
