@@ -23,6 +23,8 @@ type clientSet struct {
 	lastID atomic.Uint64 // the last client ID; leaf connections and participants get one, too
 	// noSubscribers counts the published messages that had no subscriber.
 	noSubscribers atomic.Uint64
+	// changes counts the clients that have come or left.
+	changes atomic.Uint64
 	// lameDuck is set by beginLameDuck, with mu held, and stays set.
 	lameDuck atomic.Bool
 
@@ -75,6 +77,7 @@ func (cs *clientSet) lastHeard(id uint64) time.Time {
 func (cs *clientSet) remove(c *client, record *monitor.Conn) {
 	cs.mu.Lock()
 	delete(cs.byID, c.ID)
+	cs.changes.Add(1)
 	cs.uncountLoginLocked(c)
 	if c.rejected {
 		cs.rejects--
@@ -134,6 +137,7 @@ func (cs *clientSet) admit(c *client) bool {
 		cs.rejects++
 	}
 	cs.byID[c.ID] = c
+	cs.changes.Add(1)
 	cs.running.Add(1) // under the lock: Shutdown sets closing before it waits
 	return true
 }

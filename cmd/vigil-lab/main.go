@@ -5,6 +5,7 @@
 //	vigil-lab --json         the same, one JSON object a line
 //	vigil-lab app            count what a whole application loses: also requests, buckets and streams
 //	vigil-lab restart        count the messages that clients miss in a rolling restart
+//	vigil-lab reboot         measure how soon unchanged nats.go receives after a reboot of the server
 //	vigil-lab false-alarms   count the working connections that clients close by mistake
 //	vigil-lab idle           measure the network traffic of an idle connection
 //	vigil-lab queue          count the messages that a queue group loses when a member's host loses power
@@ -35,7 +36,7 @@ func rootCommand() *cobra.Command {
 	root := incidentCommand() // vigil-lab without a command runs the incident
 	root.Use, root.Version = "vigil-lab", cli.Version()
 	root.Short = "Measure what clients miss when a server's host loses power"
-	root.AddCommand(incidentCommand(), appCommand(), restartCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(),
+	root.AddCommand(incidentCommand(), appCommand(), restartCommand(), rebootCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(),
 		growthCommand(), delaysCommand(), detectorsCommand(), lessonCommand(), cli.ManCommand(root))
 	// Hidden: the commands above start these as processes.
 	root.AddCommand(serveCommand(), clientCommand(), contendCommand(), vigilProxyCommand(), watchCommand(), relayCommand(), redisCommand(), companionCommand())

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/url"
 	"os"
@@ -25,6 +26,8 @@ import (
 	"vigil/broker/websocket"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/wake"
+	"vigil/internal/wake/pairs"
 )
 
 // The brokers that the lab knows.
@@ -67,6 +70,7 @@ const (
 
 	StoreFlag = "store"
 	SyncFlag  = "sync"
+	WakeFlag  = "wake-file"
 )
 
 // ServeOptions are the options of a broker that [Serve] runs. The zero value has the defaults.
@@ -89,6 +93,8 @@ type ServeOptions struct {
 	// LameDuck makes the broker enter lame duck mode when the process receives a signal to end. The process ends
 	// between lameDuckGrace and lameDuckDuration later.
 	LameDuck bool
+	// WakeFile is the --wake_file of Vigil's broker, or "".
+	WakeFile string
 }
 
 // Flags returns the flags of [ServeCommand]. Parsing them sets o.
@@ -100,6 +106,7 @@ func (o *ServeOptions) Flags() *flag.FlagSet {
 	f.BoolVar(&o.LameDuck, LameDuckFlag, false, "enter lame duck mode before the end")
 	f.StringVar(&o.Store, StoreFlag, "", "keep streams in this directory")
 	f.BoolVar(&o.Sync, SyncFlag, false, "sync each message of a stream")
+	f.StringVar(&o.WakeFile, WakeFlag, "", "as vigil broker --wake_file")
 	f.StringVar(&o.Cluster, ClusterFlag, "", "address for the routes of a cluster")
 	f.Func(RoutesFlag, "routes of the cluster, separated by commas", func(routes string) error {
 		o.Routes = strings.Split(routes, ",")
@@ -200,7 +207,7 @@ func serveVigil(host string, port int, secure *tls.Config, o ServeOptions) (url 
 		}
 		cfg.Listeners, url = []net.Listener{l}, "ws://"+l.Addr().String()
 	}
-	b, err := broker.Start(cfg)
+	b, err := startVigil(cfg, o.WakeFile)
 	if err != nil {
 		return "", nil, err
 	}
@@ -208,6 +215,24 @@ func serveVigil(host string, port int, secure *tls.Config, o ServeOptions) (url 
 		return b.URL(), func() { _ = b.LameDuck(context.Background()) }, nil
 	}
 	return cmp.Or(url, b.URL()), func() { _ = b.Shutdown(context.Background()) }, nil
+}
+
+// startVigil starts a broker. With a wake file, every end of the process counts as a crash.
+func startVigil(cfg broker.Config, wakeFile string) (*broker.Broker, error) {
+	if wakeFile == "" {
+		return broker.Start(cfg)
+	}
+	waker, err := wake.Prepare(wakeFile, cfg.Port, slog.Default())
+	if err != nil {
+		return nil, err
+	}
+	b, err := broker.Start(cfg)
+	if err != nil {
+		waker.Close()
+		return nil, err
+	}
+	waker.Start(pairs.Of(b))
+	return b, nil
 }
 
 // serverTLS returns the TLS configuration of the broker, or nil if the broker does not require TLS.

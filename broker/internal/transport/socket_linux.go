@@ -237,6 +237,12 @@ func (s *Socket) TCP() (tcp failover.TCP) {
 	return tcp
 }
 
+// LocalAddr returns the address that the client has dialled, or nil if the socket is closed.
+func (s *Socket) LocalAddr() (local syscall.Sockaddr) {
+	s.raw.Control(func(fd int) { local, _ = syscall.Getsockname(fd) })
+	return local
+}
+
 // endEvents are the events that require another read, even if the last read did not fill its
 // buffer. (Usually such a short read shows that no data is left.) The extra read returns the end
 // of the input, or the data after a TCP urgent byte.

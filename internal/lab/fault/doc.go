@@ -92,7 +92,7 @@
 // host.
 //
 // While packets are dropped, the links stay up on both sides, as with a real switch. Addresses,
-// hardware addresses and ARP entries are fixed, and IPv6 is off, so no packet waits for ARP or for
+// hardware addresses and ARP entries are fixed, and IPv6 is off by default, so no packet waits for ARP or for
 // duplicate address detection. This has two effects: a host is reachable when NewHost returns, and
 // dials to a host whose packets are dropped get no answer instead of the error "unreachable".
 //

@@ -313,7 +313,6 @@ func addNeighbour(h *netlink.Handle, name string, ip netip.Addr, mac net.Hardwar
 	}
 	err = h.NeighSet(&netlink.Neigh{
 		LinkIndex:    link.Attrs().Index,
-		Family:       unix.AF_INET,
 		State:        unix.NUD_PERMANENT,
 		IP:           ip.AsSlice(),
 		HardwareAddr: mac,

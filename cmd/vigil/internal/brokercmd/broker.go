@@ -17,6 +17,8 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/broker/websocket"
 	"vigil/internal/programs/cli"
+	"vigil/internal/wake"
+	"vigil/internal/wake/pairs"
 )
 
 // stopTimeout limits a graceful shutdown.
@@ -148,6 +150,14 @@ func serve(cmd *cobra.Command, flags *brokerFlags, config *brokerConfig, log *br
 	lameDuck, reload, reopen, stopSignals := brokerSignals()
 	defer stopSignals()
 	s := &service{flags: flags, config: config, log: log}
+	var waker *wake.Waker
+	if flags.wakeFile != "" {
+		waker, err = wake.Prepare(flags.wakeFile, config.WithDefaults().Port, log.log)
+		if err != nil {
+			return err
+		}
+		defer waker.Close()
+	}
 	s.reloading.Lock()
 	err = s.start()
 	s.reloading.Unlock()
@@ -178,6 +188,9 @@ func serve(cmd *cobra.Command, flags *brokerFlags, config *brokerConfig, log *br
 	_, port, _ := net.SplitHostPort(s.Addr().String())
 	log.notice("Listening for client connections on " + net.JoinHostPort(config.WithDefaults().Host, port))
 	log.notice("Server is ready")
+	if waker != nil {
+		waker.Start(pairs.Of(s.Broker))
+	}
 	if err := cli.NotifyReady(); err != nil {
 		log.notice("could not notify systemd that the broker is ready: " + err.Error())
 	}

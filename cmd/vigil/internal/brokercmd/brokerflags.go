@@ -15,10 +15,11 @@ import (
 
 // brokerFlags holds the flags of vigil broker.
 type brokerFlags struct {
-	values brokerConfig // the flags write their values here
-	path   string       // of the configuration file; "" without one
-	check  bool         // -t: only check the configuration file
-	nats   natsFlags
+	values   brokerConfig // the flags write their values here
+	path     string       // of the configuration file; "" without one
+	check    bool         // -t: only check the configuration file
+	wakeFile string       // "" without one
+	nats     natsFlags
 	// flags has all flags. limits has some of them, which --help shows in a section of their own.
 	flags, limits *pflag.FlagSet
 }
@@ -50,6 +51,7 @@ func newBrokerFlags() *brokerFlags {
 	flags.Var(advertised{&values.Advertise}, "client_advertise", "`host[:port]` that the broker sends to clients in INFO")
 	flags.StringVarP(&values.files.pid, "pid", "P", "", "`file` for the process ID; removed when the broker stops")
 	flags.StringVar(&values.files.ports, "ports_file_dir", "", "`directory` for the file <program>_<pid>.ports with the URLs; removed when the broker stops")
+	flags.StringVar(&b.wakeFile, "wake_file", "", "`file` for the addresses of the clients; after a crash of this host, the broker makes them reconnect (Linux)")
 	flags.BoolVarP(&values.log.Debug, "log", "D", false, "also log connects and disconnects of clients")
 	flags.StringVarP(&values.log.File, "log_file", "l", "", "write the log to this `file`, not to standard error")
 	flags.VarPF(negatedBool{&values.log.NoTime}, "logtime", "T", "write the time in each log entry; --logtime=false leaves it out").NoOptDefVal = "true"

@@ -1,0 +1,137 @@
+package wake_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"vigil/internal/lab/fault"
+	"vigil/internal/testsupport/testenv"
+)
+
+func TestNATSGoReceivesAgain(t *testing.T) { testReceivesAgain(t, (*site).startNATSGo) }
+
+func TestNATSJSReceivesAgain(t *testing.T) {
+	testenv.NeedAll(t)
+	testReceivesAgain(t, (*site).startNATSJS)
+}
+
+func testReceivesAgain(t *testing.T, startSubscriber func(*site)) {
+	t.Parallel()
+	for name, n := range map[string]network{"IPv4": {}, "IPv6": {hasIPv6: true}, "TLS": {hasTLS: true}} {
+		for _, crashes := range []int{1, 2} {
+			t.Run(fmt.Sprintf("%s/%d crashes", name, crashes), func(t *testing.T) {
+				t.Parallel()
+				s := startSite(t, n)
+				startSubscriber(s)
+				s.awaitPairs(1)
+				s.reboot()
+				if crashes == 2 {
+					testenv.Must(t, s.host.Drop(fault.FromHost)) // the prompts are lost
+					s.startAndAwaitWrite()
+					s.reboot()
+				}
+				s.start()
+				s.awaitReply()
+				s.awaitLog("prompted=1 silent=0")
+			})
+		}
+	}
+}
+
+func TestNoPromptAfterACleanStop(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, network{})
+	s.startNATSGo()
+	s.awaitPairs(1)
+	testenv.Must(t, s.broker.Terminate())
+	testenv.Await(t, "the broker's end", s.broker.Done())
+	s.awaitPairs(0)
+	s.reboot()
+	s.startAndAwaitWrite()
+	s.wantNoDials()
+}
+
+func TestSecondBrokerLeavesLiveConnections(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, network{})
+	s.startNATSGo()
+	s.awaitPairs(1)
+	before := s.content()
+	_, err := fault.StartProcess(t.Context(), s.command())
+	if err == nil || !strings.Contains(err.Error(), "exit status 1") || s.content() != before {
+		t.Errorf("the second broker: %v; the file has %q, want %q", err, s.content(), before)
+	}
+	s.wantNoDials()
+}
+
+func TestAddressIsGone(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, network{hasIPv6: true})
+	s.startNATSGo()
+	s.awaitPairs(1)
+	testenv.Must(t, s.host.Reboot()) // without IPv6
+	s.startAndAwaitWrite()
+	s.awaitLog("this host does not have the address")
+	s.wantNoDials()
+}
+
+// A program that listens on the client's old port gets a connection without data.
+func TestPortHasAnotherUse(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, network{})
+	old := s.dial()
+	s.awaitPairs(1)
+	s.reboot()
+	testenv.Must(t, old.(*net.TCPConn).SetLinger(0))
+	old.Close()
+	listener := testenv.MustGet[net.Listener](t)(net.Listen("tcp", old.LocalAddr().String()))
+	defer listener.Close()
+	s.start()
+	s.awaitLog("prompted=1 silent=0")
+	conn := testenv.MustGet[net.Conn](t)(listener.Accept())
+	defer conn.Close()
+	if data, _ := io.ReadAll(conn); len(data) > 0 {
+		t.Errorf("the program has received %q", data)
+	}
+}
+
+// dial returns a connection that has logged in.
+func (s *site) dial() net.Conn {
+	conn := testenv.MustGet[net.Conn](s.t)(withoutKeepAlive.Dial("tcp", s.addr.String()))
+	s.t.Cleanup(func() { conn.Close() })
+	testenv.Must(s.t, conn.SetDeadline(time.Now().Add(testenv.Patience)))
+	testenv.MustGet[int](s.t)(io.WriteString(conn, "CONNECT {}\r\n"))
+	return conn
+}
+
+func TestManyClients(t *testing.T) {
+	testenv.NeedAll(t)
+	const clients = 5000
+	testenv.NeedDescriptors(t, 2*clients)
+	s := startSite(t, network{})
+	var conns []net.Conn
+	for range clients {
+		conns = append(conns, s.dial())
+	}
+	s.awaitPairs(clients)
+	s.reboot()
+	began := time.Now()
+	s.start()
+	for _, conn := range conns {
+		if _, err := io.ReadAll(conn); !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("a connection has ended with %v, want a reset", err)
+		}
+	}
+	took := time.Since(began)
+	t.Logf("%d connections were reset %v after the start of the process", clients, took)
+	s.awaitLog(fmt.Sprintf("prompted=%d silent=0", clients))
+	if testenv.Long() && took > 2*time.Second {
+		t.Error("that is more than 2 s")
+	}
+}

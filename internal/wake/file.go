@@ -1,0 +1,71 @@
+package wake
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"vigil/internal/wake/pairs"
+)
+
+// maxRead limits the part of a file that is read. A line has at most 97 bytes, so this part has
+// more than maxPairs lines.
+const maxRead = 100 * maxPairs
+
+// readFile returns no pairs if the file does not exist, but its directory does.
+func readFile(path string) ([]pairs.Pair, error) {
+	info, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Dir(path)); err != nil {
+			return nil, fmt.Errorf("%w; create the directory", err)
+		}
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() { // replaceFile would replace a link or a device
+		return nil, errors.New("not a regular file; choose another path")
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxRead))
+	if err != nil {
+		return nil, err
+	}
+	return parse(string(text))
+}
+
+// replaceFile leaves the old or the new content, even if the power fails.
+func replaceFile(path string, text []byte, sync func(*os.File) error) error {
+	temp := path + ".new"
+	_ = os.Remove(temp) // a crash may have left it; OpenFile reports it if it stays
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	if err == nil {
+		err = sync(f)
+	}
+	err = errors.Join(err, f.Close())
+	if err == nil {
+		err = os.Rename(temp, path)
+	}
+	if err != nil {
+		_ = os.Remove(temp) // the next attempt removes it otherwise
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return sync(dir)
+}
