@@ -18,7 +18,7 @@ var withoutKeepAlive = &net.Dialer{KeepAlive: -1}
 func (s *site) connect() *nats.Conn {
 	options := []nats.Option{
 		nats.Dialer(withoutKeepAlive), nats.PingInterval(time.Hour), nats.Timeout(testenv.Patience),
-		nats.ReconnectWait(time.Millisecond), nats.ReconnectJitter(0, 0),
+		nats.MaxReconnects(-1), nats.ReconnectWait(10 * time.Millisecond), nats.ReconnectJitter(0, 0),
 	}
 	if s.caFile != "" {
 		options = append(options, nats.RootCAs(s.caFile))

@@ -45,13 +45,13 @@ type site struct {
 
 type network struct{ hasIPv6, hasTLS bool }
 
-func startSite(t *testing.T, n network) *site {
+func startSite(t *testing.T, n network, flags ...string) *site {
 	testenv.NeedHosts(t, fault.IsolationError())
 	place := testenv.MustGet[*fault.Site](t)(fault.NewSite(fault.PacketsDropped))
 	s := &site{t: t, addr: netip.MustParseAddrPort(place.Addr()), file: filepath.Join(t.TempDir(), "clients")}
 	t.Cleanup(func() { testenv.Must(t, place.Close()) })
 	s.host = testenv.MustGet[*fault.Host](t)(place.Host())
-	s.args = []string{"broker", "--addr", "0.0.0.0", "--wake_file", s.file}
+	s.args = append([]string{"broker", "--addr", "0.0.0.0", "--wake_file", s.file}, flags...)
 	if n.hasIPv6 {
 		s.addIPv6()
 	}

@@ -70,6 +70,38 @@ func TestSecondBrokerLeavesLiveConnections(t *testing.T) {
 	s.wantNoDials()
 }
 
+// A broker in lame duck mode frees its port, so its successor can start while it still has clients.
+func TestSuccessorOfALameDuck(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, network{}, "--lame_duck_grace_period", "1h", "--lame_duck_duration", "2h")
+	first := s.broker
+	nc := s.connect()
+	s.awaitPairs(1)
+	testenv.Must(t, syscall.Kill(first.PID(), syscall.SIGUSR2))
+	testenv.Eventually(t, "the free port", func() bool {
+		conn, err := net.Dial("tcp", s.addr.String())
+		if err == nil {
+			conn.Close()
+		}
+		return err != nil
+	})
+	s.start()
+	s.awaitLog("failed=")
+	testenv.Must(t, nc.FlushTimeout(testenv.Patience))
+	if nc.Stats().Reconnects > 0 {
+		t.Error("the prompt has ended a live connection")
+	}
+
+	next := s.dial()
+	isRecorded := func() bool { return strings.Contains(s.content(), next.LocalAddr().String()) }
+	testenv.Eventually(t, "the new client in the file", isRecorded)
+	nc.Close()
+	testenv.Await(t, "the first broker's end", first.Done())
+	testenv.Eventually(t, "the new client in the file again", isRecorded)
+	next.Close()
+	s.awaitPairs(0)
+}
+
 func TestAddressIsGone(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, network{hasIPv6: true})
@@ -82,8 +114,8 @@ func TestAddressIsGone(t *testing.T) {
 }
 
 // A program that listens on the client's old port gets a connection without data.
+// This test is not parallel, because the others could use that port.
 func TestPortHasAnotherUse(t *testing.T) {
-	t.Parallel()
 	s := startSite(t, network{})
 	old := s.dial()
 	s.awaitPairs(1)

@@ -42,6 +42,17 @@ func readFile(path string) ([]pairs.Pair, error) {
 	return parse(string(text))
 }
 
+// diskFile is the path of the file.
+type diskFile string
+
+func (f diskFile) save(text []byte) error { return replaceFile(string(f), text, (*os.File).Sync) }
+
+// has compares only the size. That finds a file that was emptied or removed, without reading it.
+func (f diskFile) has(text []byte) bool {
+	info, err := os.Lstat(string(f))
+	return err == nil && info.Size() == int64(len(text))
+}
+
 // replaceFile leaves the old or the new content, even if the power fails.
 func replaceFile(path string, text []byte, sync func(*os.File) error) error {
 	temp := path + ".new"

@@ -11,16 +11,21 @@ import (
 
 const recordInterval = time.Second
 
-// saveFunc replaces the content of the file.
-type saveFunc func(text []byte) error
+// storage is the file.
+type storage interface {
+	save(text []byte) error
+	// has reports whether the file still has the text that was saved. An earlier broker that ends
+	// in lame duck mode may have replaced it.
+	has(text []byte) bool
+}
 
 // recorder keeps the file up to date. One goroutine at a time may use it.
 type recorder struct {
 	port uint16
-	save saveFunc
+	file storage
 	log  *slog.Logger
 
-	saved     []byte // the content of the file; nil before the first write, and after an error
+	saved     []byte // the content of the file; nil if it is unknown
 	version   version
 	hasWarned bool // since the last write that succeeded
 }
@@ -32,6 +37,9 @@ type version struct {
 }
 
 func (r *recorder) update(clients pairs.Source, unanswered []pairs.Pair) {
+	if !r.file.has(r.saved) {
+		r.saved = nil
+	}
 	latest := version{changes: clients.Changes(), unanswered: len(unanswered)}
 	if r.saved != nil && latest == r.version {
 		return
@@ -48,14 +56,14 @@ func (r *recorder) write(all []pairs.Pair) {
 	if bytes.Equal(text, r.saved) { // a health check has come and left, for example
 		return
 	}
-	err := r.save(text)
+	err := r.file.save(text)
 	if err == nil {
 		r.saved = text
 		r.hasWarned = false
 		return
 	}
 	if !r.hasWarned {
-		r.log.Warn("cannot write the wake file; the broker tries again while it runs", "error", err)
+		r.log.Warn("cannot write the wake file; trying again every second", "error", err)
 	}
 	r.saved = nil
 	r.hasWarned = true

@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"os"
 	"sync"
 	"time"
 
@@ -46,14 +45,13 @@ func Prepare(path string, port int, log *slog.Logger) (*Waker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wake file %s: %w", path, err)
 	}
-	save := func(text []byte) error { return replaceFile(path, text, (*os.File).Sync) }
-	return newWaker(host, former, uint16(port), save, log.With("file", path)), nil
+	return newWaker(host, former, uint16(port), diskFile(path), log.With("file", path)), nil
 }
 
-func newWaker(h host, former []pairs.Pair, port uint16, save saveFunc, log *slog.Logger) *Waker {
+func newWaker(h host, former []pairs.Pair, port uint16, file storage, log *slog.Logger) *Waker {
 	w := &Waker{log: log}
 	w.prompter.host = h
-	w.recorder = recorder{port: port, save: save, log: log}
+	w.recorder = recorder{port: port, file: file, log: log}
 	for _, p := range former {
 		if p.Local.Port() != port {
 			w.skipped.add(errors.New("the broker had another port"))
@@ -83,7 +81,9 @@ func (w *Waker) Close() {
 	if w.cancel != nil {
 		w.cancel()
 		w.running.Wait()
-		w.recorder.write(nil)
+		if err := w.recorder.file.save(format(nil)); err != nil {
+			w.log.Warn("cannot empty the wake file; the next start may prompt its clients", "error", err)
+		}
 	}
 	w.prompter.closeAll()
 }
@@ -93,18 +93,17 @@ func (w *Waker) prompt(ctx context.Context) {
 	if p.isDone() {
 		return
 	}
-	for ticks := time.Tick(stepInterval); !p.isDone(); {
+	for ticks := time.Tick(stepInterval); !p.isDone() && ctx.Err() == nil; {
 		p.step(time.Now())
-		select {
-		case <-ticks:
-		case <-ctx.Done():
-			return
-		}
+		<-ticks
 	}
 	// The line does not claim that the clients are awake: a NAT refuses a SYN just as they do.
 	log := w.log.With("prompted", p.prompted, "silent", p.silent)
 	if p.failed.count > 0 {
 		log = log.With("failed", p.failed.count, "error", p.failed.first)
+	}
+	if n := len(p.unanswered()); n > 0 {
+		log = log.With("interrupted", n)
 	}
 	log.Warn("prompted the clients from before the crash")
 }

@@ -94,6 +94,8 @@ func (w *world) save(text []byte) (err error) {
 	return err
 }
 
+func (w *world) has([]byte) bool { return true }
+
 func (w *world) pass(d time.Duration) {
 	w.unlocked(func() {
 		time.Sleep(d)
@@ -119,7 +121,7 @@ func (w *world) wantOneLine(text string) {
 func withWaker(t *testing.T, former []pairs.Pair, f func(*world, *Waker)) *world {
 	w := &world{t: t, file: former}
 	synctest.Test(t, func(*testing.T) {
-		waker := newWaker(w, former, port, w.save, slog.New(slog.NewTextHandler(&w.log, nil)))
+		waker := newWaker(w, former, port, w, slog.New(slog.NewTextHandler(&w.log, nil)))
 		defer waker.Close()
 		w.locked(func() { f(w, waker) })
 	})
@@ -164,11 +166,13 @@ func TestSkippedPairs(t *testing.T) {
 	slices.Reverse(former)
 	withWaker(t, former, func(w *world, waker *Waker) {
 		waker.Start(w)
+		w.wantOneLine(`skipped=3 error="the broker had another port"`)
+		w.log.Reset()
 		w.pass(2 * time.Second)
 		if w.connects != 6000 {
 			t.Errorf("%d connects", w.connects)
 		}
-	}).wantOneLine(`skipped=3 error="the broker had another port"`)
+	}).wantOneLine("interrupted=6000")
 }
 
 func TestWritesOnlyChanges(t *testing.T) {
