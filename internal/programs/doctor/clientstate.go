@@ -54,6 +54,14 @@ const hostAnswers = "; its host still answers"
 // may need some seconds: on a slow connection, the PING arrives after the queued data.
 const deafAfter = 5 * time.Second
 
+// queued returns the bytes that wait for the client: in the server, and in its socket if that is full.
+func (c *Client) queued() int64 {
+	if c.Socket != nil && c.Socket.Full {
+		return c.Pending + int64(c.Socket.Unsent)
+	}
+	return c.Pending
+}
+
 // stateOf returns the state of a connected client, such as deaf, and the reason for it. previous is
 // the same client in the previous snapshot, or nil.
 func stateOf(server *Server, c, previous *Client) (state, why string) {
@@ -61,22 +69,23 @@ func stateOf(server *Server, c, previous *Client) (state, why string) {
 	if unanswered >= deafAfter && silence >= unanswered { // data that arrived after the PING would show that the client is alive
 		return deaf, fmt.Sprintf("has not answered a PING for %s; last data from it %s ago", formatDuration(unanswered), formatDuration(silence))
 	}
-	queued, suffix := c.Pending, "" // queued: bytes that the client has not read
+	queued := formatSize(c.queued())
+	suffix := ""
 	if s := c.Socket; s != nil {
 		if s.Resent >= deadRetransmits {
 			return deaf, fmt.Sprintf("has not acknowledged %s that TCP sent again %d times: its host or the network is down", formatSize(int64(s.Unsent)), s.Resent)
 		}
 		if s.Full {
-			queued, suffix = queued+int64(s.Unsent), hostAnswers
+			suffix = hostAnswers
 		}
 	}
 	switch stuckFor := server.Now.Sub(c.StuckSince); {
 	case !c.StuckSince.IsZero() && stuckFor >= stuckAfter:
-		return stuck, fmt.Sprintf("has read nothing for %s: %s are queued for it%s", formatDuration(stuckFor), formatSize(queued), suffix)
+		return stuck, fmt.Sprintf("has read nothing for %s: %s are queued for it%s", formatDuration(stuckFor), queued, suffix)
 	case c.Pending >= slowBacklog && !c.SlowSince.IsZero():
-		return slow, fmt.Sprintf("has been slow for %s: %s are queued for it", formatDuration(server.Now.Sub(c.SlowSince)), formatSize(c.Pending))
+		return slow, fmt.Sprintf("has been slow for %s: %s are queued for it", formatDuration(server.Now.Sub(c.SlowSince)), queued)
 	case c.Pending >= slowBacklog:
-		return slow, fmt.Sprintf("is slow: %s are queued for it", formatSize(c.Pending))
+		return slow, fmt.Sprintf("is slow: %s are queued for it", queued)
 	case server.Vigil: // it would report an unanswered PING
 		return alive, ""
 	case previous != nil && c.InMsgs > previous.InMsgs: // the client has sent messages

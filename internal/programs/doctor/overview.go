@@ -336,7 +336,7 @@ func (c *surveyedClient) toClientState() ClientState {
 		State: c.state, Why: c.why,
 		Name: printableUpTo(client.Name, maxLabel), User: printableUpTo(client.User, maxLabel), Account: printableUpTo(client.account(), maxLabel),
 		Address: client.address(), Server: shortServerName(cmp.Or(c.server.Name, c.server.ID)), CID: client.CID,
-		Since: client.Start, Active: client.Active, Pending: client.Pending, Flow: c.flow,
+		Since: client.Start, Active: client.Active, Pending: client.queued(), Flow: c.flow,
 		Subscriptions: max(client.NumSubs, len(client.Subs)), Subjects: []Subject{},
 	}
 	subs := slices.SortedFunc(slices.Values(client.Subs), func(a, b Subscription) int { // servers send them in any order

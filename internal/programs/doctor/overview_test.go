@@ -43,6 +43,19 @@ func TestOverview(t *testing.T) {
 	}
 }
 
+// The column "Queued" has the same number as the reason for the state.
+func TestOverviewCountsAFullSocket(t *testing.T) {
+	now := time.Now()
+	snapshot := manyClients(now, 1, func(_ int, c *Client) {
+		c.Socket = &Socket{Unsent: 1 << 20, Full: true}
+		c.StuckSince = now.Add(-time.Minute)
+	})
+	c := NewSurvey(snapshot, nil).Overview("", 1).Clients[0]
+	if c.Pending != 1<<20 || !strings.Contains(c.Why, "1.0 MiB are queued") {
+		t.Errorf("%+v", c)
+	}
+}
+
 // manyClients returns a snapshot of a broker with n clients. change can modify each of them.
 func manyClients(now time.Time, n int, change func(i int, c *Client)) *Snapshot {
 	server := Server{ID: "S", Now: now, Vigil: true}

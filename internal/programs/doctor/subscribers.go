@@ -68,7 +68,7 @@ func (d *diagnosis) checkSubscribers() {
 func newSubscriber(server *Server, c *Client, sub Subscription) Subscriber {
 	return Subscriber{
 		Name: c.Name, User: c.User, Account: c.account(), Address: c.address(), Server: cmp.Or(server.Name, server.ID), CID: c.CID,
-		Subject: sub.Subject, Queue: sub.Queue, Since: c.Start, Active: c.Active, Ended: c.Stop, Pending: c.Pending, Messages: sub.Msgs,
+		Subject: sub.Subject, Queue: sub.Queue, Since: c.Start, Active: c.Active, Ended: c.Stop, Pending: c.queued(), Messages: sub.Msgs,
 		now: server.Now,
 	}
 }
