@@ -148,7 +148,11 @@ func (p *brokerPair) step() {
 	switch n := p.rand.IntN(100); {
 	case n < 14 && p.restarted: // after a restart, nats-server has old sequences and configurations
 	case n < 6:
-		p.api(pick(p.rand, "STREAM.CREATE.", "STREAM.UPDATE.")+stream, p.streamConfig(stream))
+		verb := pick(p.rand, "STREAM.CREATE.", "STREAM.UPDATE.")
+		config := p.streamConfig(stream)
+		if config["retention"] != "interest" || !p.mayKeepUnneeded(stream) {
+			p.api(verb+stream, config)
+		}
 	case n < 14:
 		p.api("CONSUMER.CREATE."+at, map[string]any{"stream_name": stream, "config": p.consumerConfig(stream, consumer), "action": pick(p.rand, "", "create", "update")})
 	case n < 50:
@@ -181,6 +185,17 @@ func (p *brokerPair) step() {
 	default:
 		p.message("$JS.API.DIRECT.GET."+stream+"."+pick(p.rand, subjectsOf[stream]...), nil, nil)
 	}
+}
+
+// mayKeepUnneeded reports whether the stream has the retention "limits", and a consumer with a filter. At a change to
+// "interest", nats-server can then keep messages that no consumer needs. Vigil removes them.
+func (p *brokerPair) mayKeepUnneeded(stream string) bool {
+	has := func(verb, text string) bool {
+		m, err := p.sides[0].conn.Request("$JS.API."+verb+stream, nil, testenv.Patience)
+		testenv.Must(p.t, err)
+		return strings.Contains(string(m.Data), text)
+	}
+	return has("STREAM.INFO.", `"retention":"limits"`) && has("CONSUMER.LIST.", `"filter_subject`)
 }
 
 func (p *brokerPair) streamConfig(name string) map[string]any {
