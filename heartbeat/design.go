@@ -31,7 +31,7 @@
 // stopped, the machine was suspended, or there was no CPU time. Answers may be in the socket
 // unread, and probes were not sent. So the unanswered probes are discarded, one is due at once, and
 // a new round starts. After three such pauses in one silence, a Schedule keeps each probe after
-// which the process has run for a whole Interval.
+// which the process has run until the next one.
 //
 // This has a price. A process that never runs for a whole Interval never detects a dead peer. That
 // is intended: such a process cannot distinguish a dead peer from its own delay, and a false alarm

@@ -116,7 +116,7 @@ func (s *silence) restart(elapsed time.Duration) {
 const maxRestarts = 3
 
 // continueRound is called if this process did not run until elapsed. Only the last probe is sent
-// again: the process ran for a whole interval after each of the others.
+// again: the process ran from each of the others until the next one.
 func (s *silence) continueRound(elapsed, interval time.Duration) {
 	completed := s.probes - 1
 	s.restart(elapsed - time.Duration(completed)*interval)

@@ -157,8 +157,12 @@ func TestRegularPauses(t *testing.T) {
 		}
 		action := d.Step(epoch.Add(elapsed))
 		if action == Dead {
-			return
+			break
 		}
+	}
+	// Each run completes one probe, from the last restart on.
+	if got, want := d.Evidence(d.Next()).Pauses, maxRestarts+Default().Probes-1; got != want {
+		t.Errorf("dead after %d pauses, want %d", got, want)
 	}
 }
 

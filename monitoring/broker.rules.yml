@@ -8,14 +8,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The broker at {{ $labels.instance }} does not answer"
-          description: "Its clients receive no messages, unless they have another broker."
+          description: "Its clients receive no messages, unless they have another broker. Check its process and its machine."
 
       - alert: VigilClientsLost
         expr: increase(vigil_broker_clients_ended_total{reason="stale"}[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Clients of {{ $labels.instance }} have vanished"
-          description: "They answered no PING, so the broker closed their connections: a machine or a network is gone. The broker's page at / lists them."
+          description: "They answered no PING, so the broker closed their connections: a machine or a network is gone. Check the clients that the broker's page at / lists."
 
       - alert: VigilClientsTooSlow
         expr: sum without (reason) (increase(vigil_broker_clients_ended_total{reason=~"slow|memory"}[5m])) > 0
@@ -45,7 +45,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The consumer {{ $labels.consumer_name }} of {{ $labels.stream_name }} is behind"
-          description: "For 10 minutes, more than 1,000 messages were waiting for it: its clients are too slow, or not running."
+          description: "For 10 minutes, more than 1,000 messages were waiting for it: its clients are too slow, or not running. Start them, or add workers."
 
       - alert: VigilDiskFull
         expr: predict_linear(vigil_broker_disk_free_bytes[1h], 4 * 3600) < 0 or vigil_broker_disk_free_bytes == 0
@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses clients"
-          description: "The broker's log names the clients and the cause."
+          description: "Read the broker's log, which names the clients and the cause."
 
       - alert: VigilCertificateExpires
         expr: vigil_broker_certificate_expires_timestamp_seconds - time() < 14 * 86400

@@ -10,7 +10,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has had no working connection to NATS for 30 s"
-          description: "It may miss messages. The program's /readyz and its log name the cause."
+          description: "It may miss messages. Read the cause in the program's /readyz. Check the servers, the network and the login."
 
       - alert: BrokerVanished
         expr: >-
@@ -25,7 +25,7 @@ groups:
             {{ with printf "vigil_client_lost_server_info{job=%q,instance=%q,client=%q,name=%q,cause=%q}"
             $labels.job $labels.instance $labels.client $labels.name $labels.cause | query -}}
             the NATS server {{ . | first | label "server" }}{{ else }}a NATS server{{ end }}
-          description: "The server, its machine or the network fell silent. The program's log has the time in which messages may have been missed."
+          description: "The server, its machine or the network fell silent. Check that machine. The program's log has the time in which messages may have been missed."
 
       # All other causes. A restart in lame duck mode is planned: it counts only if the deaf windows exceed 5 s on average.
       - alert: ConnectionLost
@@ -38,7 +38,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has lost its connection to NATS: {{ $labels.cause }}"
-          description: "For example, the server was stopped, or has closed a slow client. The program's log has the reason, and the time in which messages may have been missed."
+          description: "For example, the server was stopped, or has closed a slow client. Read the program's log for the reason, and for the time in which messages may have been missed."
 
       - alert: Refused
         expr: >-
@@ -65,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.client }}{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} may have missed messages"
-          description: "A stream has dropped them before they were read, or one of two servers has not delivered them. The program's log has the subject."
+          description: "A stream has dropped them before they were read, or one of two servers has not delivered them. The program's log has the subject. Raise the stream's limits, or repair the cluster's routes."
 
       # The metric is 0 for a moment after each failover. "for" ignores that.
       - alert: Unprotected
@@ -90,7 +90,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The program at {{ $labels.instance }} does not answer Prometheus"
-          description: "It has ended, hangs, or cannot be reached."
+          description: "It has ended, hangs, or cannot be reached. Check that it runs, and that Prometheus can reach it."
 
       # Without a server, the program cannot connect: that is the alert Deaf. One that hangs has ProgramHangs.
       # resets() finds an expected program that crashes again and again, and is mostly absent.
@@ -115,11 +115,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The proxy at {{ $labels.instance }} does not answer Prometheus"
-          description: "If it has ended or hangs, its programs receive nothing."
+          description: "If it has ended or hangs, its programs receive nothing: restart it. Otherwise check that Prometheus can reach it."
 
       - alert: ProxyRestarted
         expr: resets(vigil_client_uptime_seconds{client="proxy"}[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The proxy{{ with $labels.name }} {{ . }}{{ end }} at {{ $labels.instance }} has restarted"
-          description: "Its programs had no connection meanwhile, and may have missed messages."
+          description: "Its programs had no connection meanwhile, and may have missed messages. Read the proxy's log if the restart was not planned."

@@ -13,7 +13,7 @@ tests:
           - exp_labels: {instance: broker, job: vigil, severity: critical}
             exp_annotations:
               summary: "The broker at broker does not answer"
-              description: "Its clients receive no messages, unless they have another broker."
+              description: "Its clients receive no messages, unless they have another broker. Check its process and its machine."
 
   - interval: 1m
     input_series:
@@ -28,7 +28,7 @@ tests:
           - exp_labels: {instance: broker, reason: stale, severity: warning}
             exp_annotations:
               summary: "Clients of broker have vanished"
-              description: "They answered no PING, so the broker closed their connections: a machine or a network is gone. The broker's page at / lists them."
+              description: "They answered no PING, so the broker closed their connections: a machine or a network is gone. Check the clients that the broker's page at / lists."
 
   - interval: 1m
     input_series:
@@ -87,7 +87,7 @@ tests:
           - exp_labels: {instance: broker, stream_name: ORDERS, consumer_name: billing, severity: warning}
             exp_annotations:
               summary: "The consumer billing of ORDERS is behind"
-              description: "For 10 minutes, more than 1,000 messages were waiting for it: its clients are too slow, or not running."
+              description: "For 10 minutes, more than 1,000 messages were waiting for it: its clients are too slow, or not running. Start them, or add workers."
 
   - interval: 1m
     input_series:
@@ -115,7 +115,7 @@ tests:
           - exp_labels: {instance: broker, reason: refused, severity: warning}
             exp_annotations:
               summary: "broker refuses clients"
-              description: "The broker's log names the clients and the cause."
+              description: "Read the broker's log, which names the clients and the cause."
 
   - interval: 1m
     input_series:

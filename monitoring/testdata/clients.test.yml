@@ -14,7 +14,7 @@ tests:
           - exp_labels: {job: j, instance: app, client: proxy, cause: host_gone, severity: warning}
             exp_annotations:
               summary: The proxy at app has lost the NATS server nats://n2:4222
-              description: &text The server, its machine or the network fell silent. The program's log has the time in which messages may have been missed.
+              description: &text The server, its machine or the network fell silent. Check that machine. The program's log has the time in which messages may have been missed.
           - exp_labels: {job: j, instance: app, client: guard, name: orders, cause: host_gone, severity: warning}
             exp_annotations:
               summary: The guard orders at app has lost a NATS server

@@ -40,7 +40,8 @@ func (c *merges) record(e Event, now time.Time) {
 
 var sides = [...]merge.Side{merge.Own, merge.Spare}
 
-// works reports whether a line is open, and not stale.
+// works reports whether a line is open, and not stale. A stale spare line counts while it is the
+// last one.
 func (m *Machine) works(side merge.Side) bool {
 	if side == merge.Own {
 		return m.own.state == open && !m.isLost()

@@ -50,7 +50,7 @@ func (w *world) deliver(a arrival) {
 	}
 }
 
-// mayRepeat: "It can get a message twice that has waited in a route: once at the old server, and once at the new one."
+// mayRepeat: "A message can arrive twice if it has waited in a route: first from the old server, and then from the new one."
 func (w *world) mayRepeat(a arrival, old *conn) bool {
 	return !w.isGuaranteed(a.message) && (!old.isOpen() && a.at+a.inRoute > old.closedAt || wasInFlightAtPromotion(a, old))
 }

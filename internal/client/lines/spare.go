@@ -75,7 +75,7 @@ func (m *Machine) dropUselessSpare() {
 	isOwnEnding := m.own.state != open || m.own.leaving.hasBegun()
 	hasLatestMessages := m.cfg.Adopts && isOwnEnding
 	isSuitable := m.spare.hasOldLogin || spare.Server.CanReplace(own.Server, m.isLost())
-	// If both lines are silent, either server may continue, with the messages that it has queued.
+	// Without the own line, only the spare has the latest messages, and its server may continue.
 	mayHaveMore := spare.MayRevive && m.isLost()
 	hasFailed := spare.HasFailed && !mayHaveMore
 	isUseless := hasFailed || !isSuitable
