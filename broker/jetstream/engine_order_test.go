@@ -85,6 +85,10 @@ func (c *comparison) killDuring(ops []clientOp) {
 	c.someRounds()
 	begun := len(ops) - c.tested.waitingInputs()
 	c.tested = c.tested.afterKill()
+	if begun == 0 {
+		c.reference = c.reference.afterKill()
+		return
+	}
 	unanswered := len(c.tested.sent[ops[begun-1].reply]) == 0
 	c.tested.settle()
 

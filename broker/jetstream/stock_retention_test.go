@@ -89,6 +89,7 @@ func (p *brokerPair) ackOnce() {
 
 func (p *brokerPair) worker(name, retention string, all bool) map[string]any {
 	c := map[string]any{"durable_name": name, "ack_policy": "explicit"}
+	c["ack_wait"] = time.Hour // on a slow machine, the default could expire in only one of the brokers
 	p.maybe(c, 2, "filter_subject", "s.a", "s.b", "s.c", "s.*")
 	p.maybe(c, 6, "max_deliver", 1, 2)
 	if retention == "interest" {
