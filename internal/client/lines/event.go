@@ -62,7 +62,7 @@ type Facts struct {
 	TCP          connection.TCPEvidence
 	IsRecovering bool          // data has arrived, so that Alive is about to follow
 	PausedWait   time.Duration // as liveness.Replacement.MaxPause
-	RecheckWait  time.Duration // how long a Recheck may take; 0 if the host cannot make one
+	RecheckWait  time.Duration // how long to wait for a Recheck; 0 if the host cannot make one
 	IsRefused    bool          // servers answer, but no login works: a new connection may fail
 	IsEnding     bool          // the host would not connect again
 

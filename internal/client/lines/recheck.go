@@ -14,6 +14,10 @@ import (
 // long, and runs at the same time.
 func RecheckWait(rtt time.Duration) time.Duration { return 50*time.Millisecond + 3*rtt }
 
+// maxLateAnswer is how long a recheck continues after RecheckWait. The host does not wait for that.
+// But on a busy machine all servers answer late, and the old one may still be the first.
+const maxLateAnswer = 500 * time.Millisecond
+
 // recheck finds out whether the server of a stale line is still away, before the host leaves it.
 //
 // The line itself does not show that a cut is over: TCP doubles its wait after each failed attempt,
@@ -40,7 +44,7 @@ func (m *Machine) beginRecheck() {
 	c := &m.own.recheck
 	if c.deadline.IsZero() && m.needsRecheck() && m.facts.RecheckWait > 0 {
 		c.deadline = m.now.Add(m.facts.RecheckWait)
-		m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline})
+		m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline.Add(maxLateAnswer)})
 	}
 }
 

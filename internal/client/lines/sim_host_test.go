@@ -91,7 +91,7 @@ func (h *host) step(e lines.Event) {
 func (h *host) recheck(a lines.Action) {
 	c := h.own
 	h.after(4*c.up.delay, func() {
-		if c.server.isReachable() {
+		if c.server.isReachable() && h.now().Before(a.At) {
 			h.driver.pass(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: c.server.info()})
 		}
 	})

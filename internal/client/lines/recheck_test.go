@@ -1,0 +1,44 @@
+package lines
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
+)
+
+// On a busy machine, both servers answer after RecheckWait. The old one is first, so its line stays.
+func TestLateRecheck(t *testing.T) {
+	old := Server{ServerID: liveness.ServerID{Address: "a", ID: "A"}, Cluster: "c"}
+	other := Server{ServerID: liveness.ServerID{Address: "b", ID: "B"}, Cluster: "c"}
+	m := New(Config{})
+	now := time.Unix(1e9, 0)
+	var actions []Action
+	step := func(e Event) {
+		e.At = now
+		e.Facts.RecheckWait = RecheckWait(0)
+		e.Facts.Lines[merge.Own].Server = old
+		more, _ := m.Step(now, e)
+		actions = append(actions, more...)
+	}
+	index := func(kind ActionKind) int {
+		return slices.IndexFunc(actions, func(a Action) bool { return a.Kind == kind })
+	}
+	step(Event{Kind: Opened})
+	loss := &connection.Loss{Cause: connection.CauseHostGone, At: now.Add(2 * time.Second)}
+	loss.Evidence.LastHeard = now
+	now = loss.At
+	step(Event{Kind: Stale, Loss: loss})
+
+	now = now.Add(4 * RecheckWait(0))
+	if now.Before(actions[index(Recheck)].At) {
+		step(Event{Kind: Rechecked, Loss: loss, Server: old})
+	}
+	step(Event{Kind: Found, Server: other})
+	if index(CloseOwn) >= 0 {
+		t.Error("the line to a server that answers was closed")
+	}
+}
