@@ -29,6 +29,7 @@ var objects = []struct{ use, pkg, name string }{
 	{"vigil-lab idle --json", "internal/lab/experiments", "Cost"},
 	{"vigil-lab queue --json", "internal/lab/experiments", "Loss"},
 	{"vigil-lab restart --json", "internal/lab/experiments", "RestartResult"},
+	{"vigil-lab reboot --json", "internal/lab/experiments", "RebootResult"},
 	{"vigil-lab app --json", "internal/lab/app", "Result"},
 	{"vigil-lab matrix --json", "internal/lab/matrix", "Cell"},
 	{"vigil-lab bench --json", "internal/lab/bench", "jsonResult"},
