@@ -19,6 +19,9 @@ import (
 // The parts are in the order of this text. The certificate itself has them in the reverse order.
 type distinguishedName []string
 
+// attributeSeparator must not be in a value. One attribute could otherwise pass for two.
+const attributeSeparator = "\x00"
+
 // attributeNames maps the object identifiers of attributes to their short names.
 var attributeNames = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.5": "SERIALNUMBER", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST",
@@ -37,7 +40,7 @@ func certSubject(cert *x509.Certificate) distinguishedName {
 		var attributes []string
 		for _, a := range relative {
 			value, ok := a.Value.(string)
-			if !ok {
+			if !ok || strings.Contains(value, attributeSeparator) {
 				return nil
 			}
 			kind := a.Type.String() // such as 2.5.4.3
@@ -51,7 +54,7 @@ func certSubject(cert *x509.Certificate) distinguishedName {
 // relativeName joins the attributes of one part. It sorts them, because their order has no meaning.
 func relativeName(attributes []string) string {
 	slices.Sort(attributes)
-	return strings.Join(attributes, "\x00")
+	return strings.Join(attributes, attributeSeparator)
 }
 
 // parseSubject parses a subject such as "CN=alice, O=Example". It returns nil if the text is not
@@ -66,7 +69,7 @@ func parseSubject(text string) distinguishedName {
 			return nil
 		}
 		value, end, rest := cutValue(rest)
-		if end == badValue {
+		if end == badValue || strings.Contains(kind+value, attributeSeparator) {
 			return nil
 		}
 		attributes = append(attributes, kind+"="+value)

@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"strings"
 	"testing"
 )
@@ -29,6 +32,7 @@ func FuzzParseSubject(f *testing.F) {
 	f.Add("CN=alice,O=Example")
 	f.Add(`CN=a\,b\=c+OU=x y ,O=\45\ `)
 	f.Add("CN=\x00")
+	f.Add("0=\x00=0")
 	escape := strings.NewReplacer(`\`, `\\`, ",", `\,`, "+", `\+`, " ", `\ `, "=", `\=`)
 	f.Fuzz(func(t *testing.T, text string) {
 		name := parseSubject(text)
@@ -36,10 +40,7 @@ func FuzzParseSubject(f *testing.F) {
 		for _, relative := range name {
 			var attributes []string
 			for a := range strings.SplitSeq(relative, "\x00") {
-				kind, value, ok := strings.Cut(a, "=")
-				if !ok {
-					return // the value contains a zero byte, which separates attributes
-				}
+				kind, value, _ := strings.Cut(a, "=")
 				attributes = append(attributes, kind+"="+escape.Replace(value))
 			}
 			again = append(again, strings.Join(attributes, "+"))
@@ -48,4 +49,14 @@ func FuzzParseSubject(f *testing.F) {
 			t.Errorf("%q is parsed as %q, and after formatting as %q", text, name, got)
 		}
 	})
+}
+
+func TestZeroByteAddsNoAttribute(t *testing.T) {
+	raw, err := asn1.Marshal(pkix.Name{CommonName: "a\x00OU=b"}.ToRDNSequence())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if subject := certSubject(&x509.Certificate{RawSubject: raw}); subject.sameParts(parseSubject("CN=a+OU=b")) {
+		t.Errorf("the common name is read as %q", subject)
+	}
 }
