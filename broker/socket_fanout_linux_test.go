@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bufio"
 	"bytes"
 	"fmt"
 	"io"
@@ -110,12 +111,29 @@ func fanOutToLateReaders(t *testing.T, connect func() net.Conn) {
 	}
 	for i, conn := range subscribers[1:] {
 		_ = conn.SetReadDeadline(time.Now().Add(testPatience))
-		got := make([]byte, want.Len())
-		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, want.Bytes()) {
+		got, err := readWithoutPings(conn, want.Len())
+		if err != nil || !bytes.Equal(got, want.Bytes()) {
 			t.Errorf("subscriber %d has not received the published bytes (error %v)", i, err)
 		}
 	}
 	testenv.Eventually(t, "all files in memory are closed", func() bool { return fanOutFiles() == 0 })
+}
+
+// readWithoutPings reads size bytes of messages that have two lines each. In a slow run, the broker's first PING comes
+// between two of them.
+func readWithoutPings(conn io.Reader, size int) (got []byte, err error) {
+	r := bufio.NewReader(conn)
+	for lines := 0; len(got) < size; {
+		line, err := r.ReadBytes('\n')
+		if err != nil {
+			return got, err
+		}
+		if isPing := lines%2 == 0 && string(line) == "PING\r\n"; !isPing {
+			got = append(got, line...)
+			lines++
+		}
+	}
+	return got, nil
 }
 
 // fanOutFiles returns the number of open files with shared output.
