@@ -33,19 +33,24 @@ import (
 
 // flood publishes as fast as it can, until stop is called. It returns when the first messages were published. stop
 // waits for the end.
-func flood(nc *nats.Conn, size int) (stop func()) {
-	begun, done, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+func flood(t *testing.T, nc *nats.Conn, r *record, size int) (stop func()) {
+	data := make([]byte, size)
+	for range 100 {
+		err := nc.Publish("flood", data)
+		if err != nil { // a busy machine has made the connection stale, and the buffer is full
+			t.Log(err)
+			r.Nth(t, connection.EventLost, 1) // no other cause is expected
+			testenv.Eventually(t, "a connection", func() bool { return nc.FlushTimeout(patience) == nil })
+		}
+	}
+	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		data := make([]byte, size)
-		for n := 1; ; n++ {
+		for {
 			select {
 			case <-done:
 				return
 			default:
-			}
-			if n == 100 {
-				close(begun)
 			}
 			if nc.Publish("flood", data) != nil { // the buffer for the time without a connection is full
 				<-done
@@ -53,7 +58,6 @@ func flood(nc *nats.Conn, size int) (stop func()) {
 			}
 		}
 	}()
-	<-begun
 	return func() { close(done); <-ended }
 }
 
@@ -71,7 +75,7 @@ func TestServerVanishesWhilePublishing(t *testing.T) {
 				t.Parallel()
 				b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 				nc, r := connect(t, b.URL(), options...)
-				stop := flood(nc, size)
+				stop := flood(t, nc, r, size)
 				b.Crash(t)
 				if lost := r.awaitNow(connection.EventLost); lost.Unconfirmed.Bytes == 0 {
 					t.Error("nothing is said of what may be lost")
@@ -98,7 +102,7 @@ func TestSlowUpload(t *testing.T) {
 	const rate, size = 400_000, 10_000
 	url, heal := slowUplink(t, b.URL(), rate)
 	nc, r := connect(t, url)
-	stop := flood(nc, size)
+	stop := flood(t, nc, r, size)
 	for range int(2*heartbeat.Default().Bound().Seconds()) * rate / size {
 		if _, err := sub.NextMsg(patience); err != nil {
 			t.Fatalf("%v\n%v", err, r)
