@@ -77,10 +77,12 @@ func TestServerVanishesWhilePublishing(t *testing.T) {
 				nc, r := connect(t, b.URL(), options...)
 				stop := flood(t, nc, r, size)
 				b.Crash(t)
-				if lost := r.awaitNow(connection.EventLost); lost.Unconfirmed.Bytes == 0 {
+				lost := r.awaitNow(connection.EventLost)
+				if lost.Unconfirmed.Bytes == 0 {
 					t.Error("nothing is said of what may be lost")
 				}
 				b.Restart(t)
+				r.awaitResumed(lost)
 				checkLoss(t, r)
 				stop()
 				if err := nc.FlushTimeout(patience); err != nil {
