@@ -111,6 +111,9 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 			return c.applyReplayPolicy(m)
 		}
 		c.dropFirstSelected()
+		if c.selected == nil { // no delivery shows this end, and a reset depends on it
+			c.recordChange(changeSelected, 0)
+		}
 	}
 	c.skipToUpcoming()
 	ok, next := c.env.Messages.ReadNext(m, c.nextSeq, c.Filter, budget)

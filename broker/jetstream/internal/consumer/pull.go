@@ -176,7 +176,10 @@ func (c *State) checkNoWait(r *pullOptions, full bool) (status string) {
 	}
 	available := c.pending + uint64(len(c.redeliveries))
 	if available == 0 {
-		if r.Expires == 0 && (full || c.atAckLimit()) {
+		// A search would pass messages that a changed filter can still select, as it can at nats-server.
+		isAckOverdue := c.deadlines.First().At <= c.env.Clock.Now
+		mayRedeliver := isAckOverdue && !full && !c.atAckLimit()
+		if r.Expires == 0 && !mayRedeliver {
 			return "404 No Messages"
 		}
 		return ""
