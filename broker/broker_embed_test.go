@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -17,6 +16,7 @@ import (
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestEmbedding(t *testing.T) {
@@ -158,7 +158,7 @@ func TestStartIsImmediate(t *testing.T) {
 // Start waits for nothing and allocates little. Unlike its duration, this does not depend on the
 // machine.
 func TestStartDoesLittle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l, err := memnet.New().Listen("broker:4222")
 		testenv.Must(t, err)
 		begun := time.Now()

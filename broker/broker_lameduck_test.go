@@ -16,6 +16,7 @@ import (
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 var lameInfo = regexp.MustCompile(`^INFO .*"ldm":true`)
@@ -28,7 +29,7 @@ func onLameDuck(ctx context.Context, b *broker.Broker) <-chan error {
 }
 
 func lameBubble(t *testing.T, cfg broker.Config, f func(t *testing.T, b *broker.Broker, n *memnet.Network)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
 		testenv.Must(t, err)

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/broker/internal/service"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // Shutdown does not wait for clients, whatever they are doing: idle, being closed after a protocol
@@ -187,7 +187,7 @@ func (l *failingListener) Addr() net.Addr { return &net.TCPAddr{} }
 func (l *failingListener) Close() error   { close(l.closed); return nil }
 
 func TestAcceptBacksOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := &failingListener{closed: make(chan struct{})}
 		b, err := Start(Config{Listener: l})
 		if err != nil {

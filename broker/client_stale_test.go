@@ -8,19 +8,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 const memAddress = "broker:4222"
 
 // bubble runs f in virtual time, with a broker on an in-memory network.
 func bubble(t *testing.T, cfg broker.Config, f func(t *testing.T, n *memnet.Network)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
 		testenv.Must(t, err)

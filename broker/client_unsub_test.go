@@ -9,13 +9,14 @@ import (
 
 	"vigil/broker/internal/mem"
 	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // An UNSUB or a second CONNECT ends a subscription. A message that was already staged for it must
 // arrive before the next PONG. After the PONG, the client may use the sid for another subscription.
 func TestNoMessageAfterTheEndOfASubscription(t *testing.T) {
 	for _, end := range []string{"UNSUB 1\r\n", "CONNECT {}\r\n"} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			l, err := n.Listen("broker:4222")
 			if err != nil {

@@ -195,9 +195,9 @@ func dialAndSend(t *testing.T, b *Broker, text string) net.Conn {
 	return conn
 }
 
-// leaveOneSlot takes all slots except one. There is one for two CPUs.
+// leaveOneSlot takes all slots except one.
 func leaveOneSlot(slots *throttle.Slots) {
-	for range runtime.GOMAXPROCS(0)/2 - 1 {
-		slots.Enter(true, func() {})
+	for !slots.Cancel(slots.Enter(true, func() {})) { // only a client that must wait can be canceled
 	}
+	slots.Taken(time.Time{}).End(false)
 }

@@ -15,12 +15,13 @@ import (
 	"vigil/broker"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // systemClientGets runs f in virtual time, with a broker named hub and a client of its system account
 // that subscribes to everything. It returns all that the client has received until the broker has stopped.
 func systemClientGets(t *testing.T, f func(t *testing.T, b *broker.Broker, conn net.Conn)) (received string) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
 		testenv.Must(t, err)

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -29,6 +28,7 @@ import (
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // flood publishes as fast as it can, until stop is called. It returns when the first messages were published. stop
@@ -254,7 +254,7 @@ func TestServerEnds(t *testing.T) {
 }
 
 func TestServerInProcess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		_, r := connect(t, "", nats.InProcessServer(b))
 		vanish(t, b, r)

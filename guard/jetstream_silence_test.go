@@ -2,7 +2,6 @@ package guard_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -12,6 +11,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 const healthyInfo = `{"stream_name":"S","name":"c","config":{"max_waiting":2},"num_waiting":1}`
@@ -74,7 +74,7 @@ func TestSilentConsumers(t *testing.T) {
 		}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				r := tc.consume(t, 3, func(jetstream.Msg) {})
 				time.Sleep(15 * time.Second)
 				early := r.count(connection.EventLost)
@@ -89,7 +89,7 @@ func TestSilentConsumers(t *testing.T) {
 
 // nats.go reports misses while heartbeats wait for a slow handler.
 func TestMissesOfASlowHandler(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
 		sub := testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("jobs", func(*nats.Msg) { <-t.Context().Done() }))
 		testenv.Must(t, nc.Publish("jobs", nil))
@@ -107,7 +107,7 @@ func TestMissesOfASlowHandler(t *testing.T) {
 
 // Without the consumer's subscription, any message may be one of the consumer.
 func TestSeparateMissesOfAnUnknownConsumer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
 		testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("jobs"))
 		report := guard.SpacedConsumerErrors(nc, nil)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -18,6 +17,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // After a mistake with the options, nats.Connect returns an error with the remedy.
@@ -203,7 +203,7 @@ func TestMisuseIsReported(t *testing.T) {
 
 // With nats.RetryOnFailedConnect the server may start later.
 func TestServerComesLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b, dialer := startInMemory(t)
 		b.Kill(t)
 		_, r := connect(t, b.URL(), dialer, nats.RetryOnFailedConnect(true), nats.ReconnectWait(10*time.Millisecond))

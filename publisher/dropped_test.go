@@ -13,6 +13,7 @@ import (
 
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 	"vigil/publisher"
 )
@@ -48,7 +49,7 @@ func TestOnlyTheDroppedMessageFails(t *testing.T) {
 		"age":     {publisher.Msg{Subject: "a"}, wire.InfoLine{Headers: true, MaxPayload: 1 << 20}, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				n := memnet.New()
 				l := testenv.MustGet[net.Listener](t)(n.Listen("broker:4222"))
 				var conns, callers sync.WaitGroup

@@ -15,6 +15,7 @@ import (
 
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 	"vigil/publisher"
 )
@@ -50,7 +51,7 @@ func (d *deserted) serve(nc net.Conn) {
 
 // amongNobody runs a test in a bubble, with a broker without subscriptions.
 func amongNobody(t *testing.T, test func(t *testing.T, d *deserted, dial func(context.Context, string, string) (net.Conn, error))) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen("broker:4222")
 		if err != nil {

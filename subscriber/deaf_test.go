@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -19,7 +19,7 @@ func TestMissedOnASlowConnection(t *testing.T) {
 	longest, percent := testenv.Pick(2*time.Second, 8*time.Second, 8*time.Second), testenv.Pick[time.Duration](300, 200, 150)
 	for _, every := range []time.Duration{5 * time.Millisecond, 8 * time.Millisecond, 20 * time.Millisecond} {
 		for after := 50 * time.Millisecond; after < longest; after = after*percent/100 + 10*time.Millisecond {
-			synctest.Test(t, func(t *testing.T) { missOnASlowWay(t, every, after, true) })
+			virtualtime.Test(t, func(t *testing.T) { missOnASlowWay(t, every, after, true) })
 		}
 	}
 }

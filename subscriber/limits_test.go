@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -20,6 +19,7 @@ import (
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -218,7 +218,7 @@ func replayLimits(t *testing.T, keep keeper) {
 // A loop handles a message for much longer than the consumer's ack_wait. The broker does not deliver it again.
 func TestReplayKeepsAMessageInProgress(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const address, ackWait = "broker:4222", time.Second
 		network := memnet.New()
 		l, err := network.Listen(address)

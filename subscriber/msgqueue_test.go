@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -265,7 +266,7 @@ func TestAllocations(t *testing.T) {
 
 // The first drop is reported at once, and later ones every second. None is left out.
 func TestDropsAreReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		q := newQueue(t, Config{}, MaxPending(1, -1), DropNewest())
 		step := func(why string, want ...int64) {
 			t.Helper()

@@ -16,6 +16,7 @@ import (
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -35,7 +36,7 @@ type slowPath struct {
 
 func onSlowPath(t *testing.T, cfg broker.Config, test func(t *testing.T, p *slowPath)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := &slowPath{network: memnet.New()}
 		cfg.Listener = testenv.MustGet[net.Listener](t)(p.network.Listen("broker:4222"))
 		cfg.Participants = []broker.Participant{jetstream.New(jetstream.Config{Dir: t.TempDir()})}

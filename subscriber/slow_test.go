@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
@@ -16,6 +15,7 @@ import (
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 
@@ -26,7 +26,7 @@ import (
 // although it reads nothing for many times the heartbeat's bound.
 func TestBlock(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		block(t, b.URL(), b.Dial)
 	})

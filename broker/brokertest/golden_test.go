@@ -15,6 +15,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -166,7 +167,7 @@ func TestFailures(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				r := &recorder{TB: t}
 				// Less than the 2 s after which the broker sends its first PING.

@@ -14,13 +14,14 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // eachInBubble runs f on both brokers, in virtual time.
 func eachInBubble(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
 	for name, start := range brokers {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { f(t, start(t)) })
+			virtualtime.Test(t, func(t *testing.T) { f(t, start(t)) })
 		})
 	}
 }
@@ -56,7 +57,7 @@ func TestLimitCountsFromTheFault(t *testing.T) {
 }
 
 func TestLaterFaultDoesNotExtendTheLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		slow := scripted(t, b, "slow")
 		b.Client("slow").Crash(t)
@@ -90,7 +91,7 @@ func TestBackDoesNotDependOnTheCall(t *testing.T) {
 
 // A client may keep its silent connection. The timeline then agrees with AwaitStale.
 func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		c := scripted(t, b, "app")
 		b.Crash(t)
@@ -112,7 +113,7 @@ func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
 
 // A silent broker cannot see who dials. That must not pass a client that has noticed nothing.
 func TestDialsOfOthersAreNoDetection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		slow, quick := scripted(t, b, "a"), scripted(t, b, "b")
 		dial := func() {
@@ -135,7 +136,7 @@ func TestDialsOfOthersAreNoDetection(t *testing.T) {
 
 // The guard dials while its old connection is open. A client that only sends PINGs must not get the credit.
 func TestDialCountsForNoneOfTwoClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		deaf, good := scripted(t, b, "a"), scripted(t, b, "b")
 		b.Crash(t)
@@ -170,7 +171,7 @@ func TestSeveralOfVigilsClientsNotice(t *testing.T) {
 func TestOnlyItsOwnClientReplacesAConnection(t *testing.T) {
 	for name, fault := range map[string]func(*brokertest.Target, testing.TB){"Crash": (*brokertest.Target).Crash, "Freeze": (*brokertest.Target).Freeze} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				old := worker(t, b, "a", "orders")
 				fault(b.Client("a"), t)
@@ -240,7 +241,7 @@ func TestMissedWithAMappedSubject(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				b := start(t)
 				early := b.Publish(t, "old", []byte("early"))
 				subscribe(t, connectInMemory(t, b), "new")

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -15,6 +14,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // failure returns the first line with which f fails a test, or "".
@@ -79,7 +79,7 @@ func TestRefusedSubscriptionsDoNotCount(t *testing.T) {
 	for name, start := range restricted {
 		for transport, withTLS := range map[string]bool{"plain": false, "TLS": true} {
 			t.Run(name+"/"+transport, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
 					b := start(t, brokertest.Config{User: "app", Password: "p", TLS: withTLS})
 					nc := connectInMemory(t, b, nats.UserInfo("app", "p"))
 					b.BlackHole(t, brokertest.FromBroker) // the kit must not depend on the client getting the -ERR
@@ -105,7 +105,7 @@ func TestRefusedSubscriptionsDoNotCount(t *testing.T) {
 }
 
 func TestSubscriptionsThatNewPermissionsRefuse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		denied := "first"
 		b := natstest.Start(t, natstest.Config{Server: func(o *server.Options) { o.Users = usersWithout(denied) }})
 		nc := connectInMemory(t, b, nats.UserInfo("app", "p"))

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // passes reports whether a wait succeeds within 3 s of virtual time. The broker itself detects a stale
@@ -23,7 +24,7 @@ func passes(t *testing.T, wait func(t testing.TB, within brokertest.Bound)) bool
 
 // AwaitStale waits for all connections that were open when the broker fell silent, and for no others.
 func TestAwaitStaleWaitsForAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		early, quick, deaf := scripted(t, b, "early"), scripted(t, b, "quick"), scripted(t, b, "deaf")
 		early.Conn.Close() // closed before the fault
@@ -57,7 +58,7 @@ func TestAwaitStaleWaitsForAll(t *testing.T) {
 // The timeline names clients that did not notice the crash before the restarted host reset their
 // connection.
 func TestTimelineTellsWhoDidNotNotice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "deaf")
 		b.Crash(t)
@@ -73,7 +74,7 @@ func TestTimelineTellsWhoDidNotNotice(t *testing.T) {
 
 // AwaitStale fails at once if no client was connected, even if clients have noticed an earlier fault.
 func TestAwaitStaleWithoutClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		start := time.Now()
 		wantFailure := func(bounds ...brokertest.Bound) {
@@ -112,7 +113,7 @@ func TestAwaitReconnectAfterAFreeze(t *testing.T) {
 			func(b *brokertest.Broker, t testing.TB) { b.Heal(t) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				gone, kept := enter(t, b), enter(t, b)
 				fault.make(b, t)
@@ -169,7 +170,7 @@ func TestClientsThatHaveJustGoneAreNotAwaited(t *testing.T) {
 
 // Connections without a name are identified by their subscriptions. They may come back in any order.
 func TestAwaitReconnectOfConnectionsWithoutAName(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "")
 		scripted(t, b, "").subscribe("orders.new")
@@ -190,7 +191,7 @@ func TestAwaitReconnectOfConnectionsWithoutAName(t *testing.T) {
 // A client that suspects the broker has two connections for a moment. If a fault affects both and the
 // client closes the standby connection, only one must come back.
 func TestASpareConnectionNeedNotComeBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		enter(t, b)
 		spare := scripted(t, b, "a")

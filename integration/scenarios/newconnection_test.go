@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
@@ -14,6 +13,7 @@ import (
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -23,7 +23,7 @@ func TestFirstWaitAfterAShortConnection(t *testing.T) {
 	t.Parallel()
 	for _, life := range []time.Duration{0, 100 * time.Millisecond, 3 * time.Second, time.Minute} {
 		t.Run(life.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				var all []*eventlog.Log
 				for range 20 {
@@ -49,7 +49,7 @@ func TestBrokerEndsEveryConnection(t *testing.T) {
 	for _, life := range []time.Duration{0, time.Millisecond, time.Second} {
 		t.Run(life.String(), func(t *testing.T) {
 			testenv.NeedAll(t) // hundreds of connections
-			synctest.Test(t, func(t *testing.T) { endEach(t, life) })
+			virtualtime.Test(t, func(t *testing.T) { endEach(t, life) })
 		})
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"runtime"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server/ats"
 
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestMain(m *testing.M) {
@@ -139,7 +139,7 @@ func (k task) compare(t *testing.T, shape shape, load load) {
 				awaitSpareCPU()
 				play(t)
 			} else {
-				synctest.Test(t, play)
+				virtualtime.Test(t, play)
 			}
 		})
 	}

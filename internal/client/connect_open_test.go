@@ -8,17 +8,17 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/humantime"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // When a host is back, the client connects with the next new SYN, and does not wait until the kernel repeats an old
 // one.
 func TestReconnectsSoonWhenTheHostIsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		var gone, most, under atomic.Int64
@@ -65,7 +65,7 @@ func TestReconnectsSoonWhenTheHostIsBack(t *testing.T) {
 
 // Connections of parallel dials that are not needed are closed.
 func TestLateDialsAreClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		r.net.Cut(address)
@@ -103,7 +103,7 @@ func pause(ctx context.Context, d time.Duration) error {
 func TestDialTimeoutIsNamed(t *testing.T) {
 	silent := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 	for attempt, want := range map[time.Duration]time.Duration{0: DefaultAttemptTimeout, time.Minute: DefaultAttemptTimeout, time.Second: time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			began := time.Now()
 			cl := newClient([]server{{address: "127.0.0.1:4222"}}, Config{AttemptTimeout: attempt}.withDefaults())
 			defer cl.finishClosing()

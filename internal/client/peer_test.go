@@ -13,6 +13,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -302,7 +303,7 @@ func bubble(t *testing.T, cfg Config, test func(r *rig)) {
 // bubbleOf is like bubble, but calls prepare with the peer before the client connects.
 func bubbleOf(t *testing.T, cfg Config, prepare func(p *peer), test func(r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		prepare(r.peer)
 		r.peer.start()

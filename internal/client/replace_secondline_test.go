@@ -8,13 +8,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -27,7 +27,7 @@ type twoServers struct {
 
 func withTwoServers(t *testing.T, cfg Config, lines Lines, test func(c *twoServers)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.net.SetBuffer(4 << 20) // a peer must not block while it sends
 		r.peer.info.ConnectURLs, r.peer.info.Cluster = []string{"other:4222", address}, "c"

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/connection"
@@ -15,13 +14,14 @@ import (
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
 // pairOfBrokers runs a test with two brokers that announce each other. The client is connected to the first.
 func pairOfBrokers(t *testing.T, cfg Config, test func(r *rig, other *peer)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.info.ConnectURLs = []string{"other:4222", address}
 		r.peer.start()

@@ -2,12 +2,13 @@ package lab
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestPauseMeter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		m := NewPauseMeter()
 		defer m.Close()
 		time.Sleep(time.Minute) // its ticks come on time

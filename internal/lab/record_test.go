@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // A record reads what a reporter writes, however the bytes are split.
@@ -60,7 +62,7 @@ func TestRecordOutput(t *testing.T) {
 }
 
 func TestRecordAwait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		d := NewRecord()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

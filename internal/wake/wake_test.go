@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wake/pairs"
 )
 
@@ -120,7 +121,7 @@ func (w *world) wantOneLine(text string) {
 // withWaker calls f in virtual time. It returns after the Waker's Close.
 func withWaker(t *testing.T, former []pairs.Pair, f func(*world, *Waker)) *world {
 	w := &world{t: t, file: former}
-	synctest.Test(t, func(*testing.T) {
+	virtualtime.Test(t, func(*testing.T) {
 		waker := newWaker(w, former, port, w, slog.New(slog.NewTextHandler(&w.log, nil)))
 		defer waker.Close()
 		w.locked(func() { f(w, waker) })

@@ -3,7 +3,6 @@ package natstest_test
 import (
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -14,13 +13,14 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // nats-server works in virtual time, too.
 func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := natstest.Start(t)
 		nc, err := nats.Connect("", nats.InProcessServer(b))
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/internal/failover"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // If a connection has taken all queued output and then stalls again, it gets the whole
@@ -103,7 +104,7 @@ func TestOutboxDeadlinePassesInAStandstill(t *testing.T) {
 // seen that the queue is empty. It then writes new output, for which the deadline
 // applies, too.
 func TestOutboxStallOfAWriterAboutToEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newOutboxRig(false, 0, 1000)
 		var writer func()
 		r.stream.spawn = func(f func()) { writer = f } // the test acts as the writer for a while
@@ -157,7 +158,7 @@ func (n slowNetwork) TCP() failover.TCP {
 
 // The write deadline counts from the last acknowledgement, even if the socket takes no output for longer.
 func TestWriteDeadlineOnSlowNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		network, ended := slowNetwork{time.Now().Add(25 * time.Second)}, make(chan closing.Reason, 1)
 		var q Queue
 		q.Init(network, Options{MaxPending: 1 << 20, WriteDeadline: 10 * time.Second, OnClose: func(r closing.Reason) { ended <- r }})

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/heartbeat"
 	"vigil/internal/failover"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // defaults is the broker's default heartbeat.
@@ -57,7 +57,7 @@ func (c *fakeConn) closesAfter(t *testing.T, want Cause, least, most time.Durati
 }
 
 func TestSilentClientIsStale(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, unknownTCP)
 		time.Sleep(19 * time.Second)
 		if c.IsSuspect() {
@@ -75,7 +75,7 @@ func TestSilentClientIsStale(t *testing.T) {
 }
 
 func TestMemberIsSuspectUntilItAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, unknownTCP)
 		c.PingSoon()
 		time.Sleep(memberIdle + memberInterval + time.Millisecond)
@@ -111,7 +111,7 @@ func TestAttendedClient(t *testing.T) {
 		return func(*fakeConn) failover.TCP { return tcp }
 	}
 	quick := heartbeat.Config{Idle: 100 * time.Millisecond, Interval: 100 * time.Millisecond, Probes: 2}
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		expect := func(cfg heartbeat.Config, tcp func(*fakeConn) failover.TCP, want Cause, least, most time.Duration) {
 			t.Helper()
 			c := connect(t, cfg, tcp)
@@ -136,7 +136,7 @@ func TestAttendedClient(t *testing.T) {
 
 // On a slow network, a PING can wait in the kernel for longer than the heartbeat allows.
 func TestPingBehindOutput(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, func(*fakeConn) failover.TCP { return failover.TCP{Known: true, Unsent: 1000, Unacked: 1} })
 		c.ExpireAt(time.Now().Add(40 * time.Second))
 		c.closesAfter(t, Expired, 40*time.Second, 40*time.Second)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // scheduler runs a committer and a checkpoint one at a time. Each one waits before it renames or
@@ -70,7 +71,7 @@ func (s *scheduler) leave() {
 // returns which of n waiting goroutines continues. runWork returns the number of committed
 // messages and the first error.
 func runWork(t *testing.T, d *disk, choose func(n int) int) (committed uint64, err error) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := &scheduler{disk: d}
 		cfg := small(s)
 		cfg.JournalSize, cfg.Background = 1, s.background

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // After failed work, the slot stays unused for a while. Successful work has no such
 // effect.
 func TestSlotsAfterFailures(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := NewSlots(1, OldestFirst)
 		ended := time.Now()
 		for _, step := range []struct {
@@ -52,7 +54,7 @@ func TestSlotsAfterFailures(t *testing.T) {
 
 // A client that gets no slot before its deadline does not delay others.
 func TestSlotsTooLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := NewSlots(1, OldestFirst)
 		holder := Slot{slots: l, deadline: time.Now().Add(time.Minute)}
 		if err := holder.Resume(); err != nil {
@@ -72,7 +74,7 @@ func TestSlotsTooLate(t *testing.T) {
 
 // Preferred clients come first, and are not delayed by failures of others.
 func TestSlotsPrefers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := NewSlots(1, OldestFirst)
 		var got []string
 		for _, c := range []struct {

@@ -6,10 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestWarnings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		w := NewWarnings(slog.New(slog.NewTextHandler(&log, nil)))
 		for period := 1; period <= 2; period++ {

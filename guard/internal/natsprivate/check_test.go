@@ -3,9 +3,10 @@ package natsprivate
 import (
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"go.uber.org/goleak"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -33,7 +34,7 @@ func TestIsVirtualTime(t *testing.T) {
 	if isVirtualTime() {
 		t.Error("the behaviour is never checked")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		if !isVirtualTime() {
 			t.Error("the rehearsal would run within synctest")
 		}

@@ -4,10 +4,11 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // endOnlyHost is a Host for a transport that is never watched.
@@ -17,7 +18,7 @@ func (endOnlyHost) OnEnd(*Conn, Ending) {}
 
 // A write blocks right after Connect. It holds nats.go's lock, so the client cannot get its drain signal before the loss.
 func TestWriteIsHeldBeforeTheDrainSignal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const login, message = "CONNECT {}\r\n", "PUB a 1\r\nx\r\n"
 		socket, server := net.Pipe()
 		go func() {

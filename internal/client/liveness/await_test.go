@@ -9,6 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // Data arrives just when another server has answered, and the client reads it only at the next check.
@@ -69,7 +70,7 @@ func TestUploadKeepsTheConnection(t *testing.T) {
 
 // Without TCP_INFO, data that was in the socket at the loss is no sign of life, however late it is read.
 func TestOldDataIsNoSignOfLife(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		client, server := net.Pipe()
 		defer client.Close()
 		socket := &Socket{Conn: client, Activity: NewActivity(time.Now())}

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 const wait = 250 * time.Millisecond
@@ -45,7 +47,7 @@ func (c *fakeConn) do(timeout time.Duration, f func(context.Context) error) erro
 // run runs a test in virtual time. It also fails if a goroutine is left.
 func run(t *testing.T, name string, f func(*testing.T, *fakeConn)) {
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { f(t, &fakeConn{done: make(chan struct{}), start: time.Now()}) })
+		virtualtime.Test(t, func(t *testing.T) { f(t, &fakeConn{done: make(chan struct{}), start: time.Now()}) })
 	})
 }
 

@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // One address leads to a server that refuses the login, and to a dead one.
@@ -48,7 +49,7 @@ func TestHangingLoginCountsAsRefused(t *testing.T) {
 
 // A stopping server refuses the login, and then loses its place in DNS.
 func TestRefusalEndsWithItsTarget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		host := hostOf(func(_ context.Context, address string) *Failure {
 			if address == "old" {
 				return &Failure{Rejected, errors.New("refused")}

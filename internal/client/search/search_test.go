@@ -11,8 +11,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // hostOf returns a host whose connections are the addresses that try accepts.
@@ -35,7 +36,7 @@ func staySilent(ctx context.Context, _ string) *Failure {
 }
 
 func TestLateAnswerCounts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const delay = 3 * time.Second
 		var attempts atomic.Int32
 		host := hostOf(func(ctx context.Context, address string) *Failure {
@@ -56,7 +57,7 @@ func TestLateAnswerCounts(t *testing.T) {
 
 // A program's own dialer cannot be interrupted. It must not delay the result, and its connection must be closed.
 func TestResultDoesNotWaitForOtherAttempts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		host := hostOf(func(_ context.Context, address string) *Failure {
 			if address == "slow" {
 				time.Sleep(time.Minute)
@@ -74,7 +75,7 @@ func TestResultDoesNotWaitForOtherAttempts(t *testing.T) {
 }
 
 func TestSearchContinuesAtAnotherServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
 		s := New(t.Context(), Request{}, hostOf(func(_ context.Context, address string) *Failure {
 			if address == "a" {

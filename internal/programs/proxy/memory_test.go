@@ -8,7 +8,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	natsd "github.com/nats-io/nats-server/v2/server"
@@ -19,6 +18,7 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -84,7 +84,7 @@ func TestNothingFollowsAPartOfAMessage(t *testing.T) {
 
 // The server cannot get a PING while its client pauses in the middle of a message.
 func TestPauseInsideAMessageIsNoLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		server, lost := newPeer(&stubConn{out: io.Discard}), make(chan *connection.Loss)
 		server.beginMessage(connection.Tally{})
 		inBackground(func() { lost <- server.watcher(heartbeat.Default(), func(liveness.Decision) {}).Run(nil) })

@@ -9,11 +9,11 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -145,7 +145,7 @@ func TestRelayAllocatesNothing(t *testing.T) {
 }
 
 func TestBufferGrowsAndShrinks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		from := &stubConn{nextRead: unlimited}
 		r := stubRelay(wire.FromBroker, from, io.Discard)
 		sizeAfter := func(stream string) int {

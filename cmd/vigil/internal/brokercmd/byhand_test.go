@@ -14,6 +14,7 @@ import (
 	"vigil/internal/testsupport/testbroker/embedded"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // startInMemory starts a test broker without a socket. Its nth start fails with startErrors[n].
@@ -70,7 +71,7 @@ func TestByHandReportsErrors(t *testing.T) {
 }
 
 func TestByHandFollowsTheControl(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		proxy := startInMemory(t, nil)
 		in, keyboard := io.Pipe()
 		var out strings.Builder

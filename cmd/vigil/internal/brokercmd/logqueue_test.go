@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // slowWriter takes a second for each write.
@@ -18,7 +20,7 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 func TestLogQueueReportsDroppedLines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var out slowWriter
 		q := startLogQueue("vigil", &out, 4)
 		for n := range 6 {
@@ -36,7 +38,7 @@ func TestLogQueueReportsDroppedLines(t *testing.T) {
 }
 
 func TestLogQueueWaitsForASlowReaderAtTheEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var out slowWriter
 		var want strings.Builder
 		q := startLogQueue("vigil", &out, maxLogQueue)
@@ -51,7 +53,7 @@ func TestLogQueueWaitsForASlowReaderAtTheEnd(t *testing.T) {
 }
 
 func TestLogQueueEndsWithoutAReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		defer r.Close()
 		q := startLogQueue("vigil", w, 4)

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/programs/cli"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -25,7 +25,7 @@ func TestSlowConfirmationIsUnknown(t *testing.T) {
 
 // The first server has a short answer. The answer of the second one takes 2 s on the link.
 func TestAskWaitsForAnArrivingAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		servers, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
 		testenv.Must(t, err)

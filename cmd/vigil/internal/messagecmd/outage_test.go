@@ -17,6 +17,7 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/programs/cli"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -113,7 +114,7 @@ func publishNumbers(t *testing.T, b *brokertest.Broker, n int) string {
 }
 
 func TestPubReportsAnEarlierLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		pub, input := startPub(t, b, pubFlags{}, publisher.Config{})
 		b.Crash(t)
@@ -136,7 +137,7 @@ func TestPubReportsDroppedMessages(t *testing.T) {
 
 func TestPubWaitsWithAFullBuffer(t *testing.T) {
 	for timeout, wantErr := range map[time.Duration]string{0: "", time.Second: "with a full buffer: no answer within 1s (--timeout)"} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			pub, input := startPub(t, b, pubFlags{timeout: timeout}, publisher.Config{AwayBuffer: 200})
 			b.Kill(t)
@@ -155,7 +156,7 @@ func TestPubWaitsWithAFullBuffer(t *testing.T) {
 
 // The input ends during the outage. Some messages have arrived without a confirmation, and others have not arrived.
 func TestConfirmedAndDropRepeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		var out slowOutput
 		sub := startSub(t, b, subFlags{subscription: subscriptionFlags{dropRepeats: true}, wait: time.Minute}, subscriber.Config{}, &out)
@@ -192,7 +193,7 @@ func (o *slowOutput) Write(p []byte) (int, error) {
 func (o *slowOutput) WriteString(s string) (int, error) { return o.Write([]byte(s)) }
 
 func TestSubWaitDoesNotCountPrinting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		out := slowOutput{delay: 5 * time.Second}
 		sub := startSub(t, b, subFlags{wait: 2 * time.Second}, subscriber.Config{}, &out)
@@ -207,7 +208,7 @@ func TestSubWaitDoesNotCountPrinting(t *testing.T) {
 }
 
 func TestSubWaitPrintsMessagesInFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		var out slowOutput
 		sub := startSub(t, b, subFlags{wait: 100 * time.Millisecond}, subscriber.Config{}, &out)
@@ -224,7 +225,7 @@ func TestSubWaitPrintsMessagesInFlight(t *testing.T) {
 func TestSubWaitEndsInAnOutage(t *testing.T) {
 	for _, wait := range []time.Duration{100 * time.Millisecond, 10 * time.Second} {
 		for name, fault := range map[string]func(*brokertest.Broker, testing.TB){"crash": (*brokertest.Broker).Crash, "kill": (*brokertest.Broker).Kill} {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				sub := startSub(t, b, subFlags{wait: wait}, subscriber.Config{}, io.Discard)
 				fault(b, t)
@@ -249,7 +250,7 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 		{why: "--count", flags: subFlags{count: 900}, wantNote: "not printed: %d messages"},
 		{why: "a full queue", flags: subFlags{wait: time.Second}, maxPending: 10, wantErr: "the output is incomplete", wantNote: "dropped: %d messages"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			out := slowOutput{delay: time.Minute}
 			sub := startSub(t, b, tc.flags, subscriber.Config{MaxPending: tc.maxPending}, &out)
@@ -267,7 +268,7 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 
 // Without a later message, the output must not stay in the buffer, even if the queue had more messages.
 func TestSubFlushesBeforeRepeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		r, w := io.Pipe()
 		sub := startSub(t, b, subFlags{subscription: subscriptionFlags{dropRepeats: true}}, subscriber.Config{}, w)
@@ -285,7 +286,7 @@ func TestSubFlushesBeforeRepeats(t *testing.T) {
 }
 
 func TestSubCountFailsAfterAGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		out := slowOutput{delay: time.Minute}
 		sub := startSub(t, b, subFlags{count: 20}, subscriber.Config{MaxPending: 10}, &out)
@@ -300,7 +301,7 @@ func TestSubCountFailsAfterAGap(t *testing.T) {
 
 // The reader takes some output and then stops. The report includes the messages in the printer's buffer.
 func TestSubEndsWithABlockedOutput(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		r, w := io.Pipe()
 		defer r.Close()

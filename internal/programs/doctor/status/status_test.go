@@ -8,11 +8,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/internal/programs/doctor"
 	"vigil/internal/programs/doctor/status"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func ask(handle http.HandlerFunc, method, path string) *httptest.ResponseRecorder {
@@ -24,7 +24,7 @@ func ask(handle http.HandlerFunc, method, path string) *httptest.ResponseRecorde
 // Simultaneous requests share one snapshot. After an error, the answer has the time of the last
 // successful one.
 func TestStatus(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		looks, broken := 0, false
 		b := status.New(func(context.Context) (*doctor.Snapshot, error) {
 			looks++

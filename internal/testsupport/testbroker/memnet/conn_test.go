@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 const broker = "broker:4222"
@@ -20,7 +22,7 @@ const broker = "broker:4222"
 // bubble runs f in a synctest bubble with a new Network.
 func bubble(t *testing.T, f func(t *testing.T, n *Network)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { f(t, New()) })
+	virtualtime.Test(t, func(t *testing.T) { f(t, New()) })
 }
 
 // connected listens at broker and returns the two ends of a connection to it.
