@@ -65,25 +65,6 @@ func TestResetKeepsSelection(t *testing.T) {
 	r.expect("message 3 is still skipped", r.pull("A", "5"), "A: 2", "A: 4", "A: 5")
 }
 
-// The selection ends with a message that was deleted, so no delivery shows its end.
-func TestResetAfterSelectionAndRestart(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
-		r, crash := newDiskEngine(t)
-		for i, subject := range []string{"s.a", "s.b", "s.b"} {
-			r.send(r.engine.streams["S"].sids["s.>"], subject, "", fmt.Sprint(i+1))
-		}
-		r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
-		r.api("STREAM.MSG.DELETE.S", `{"seq":3,"no_erase":true}`)
-		r.expect("the selection", r.pull("A", `{"batch":5,"expires":1000000}`), "A: 1")
-		r.advance(time.Second)
-		if restarts {
-			crash()
-			r.run()
-		}
-		r.expectParts(fmt.Sprint("restarts: ", restarts), r.request("RESET", ""), `"reset_seq":1`, `"num_pending":2`)
-	}
-}
-
 func TestEmptyFetchKeepsMessagesForWiderFilter(t *testing.T) {
 	r := newTestEngine(t)
 	r.consumer(`"ack_policy":"explicit","filter_subject":"s.b"`)

@@ -236,3 +236,27 @@ func TestRestartKeepsConsumers(t *testing.T) {
 		}
 	}
 }
+
+// The selection of last_per_subject ends with a deleted message, so no delivery shows its end.
+func TestKillKeepsEndOfSelection(t *testing.T) {
+	send := func(d *diskEngine, subject, payload string) {
+		d.receive([]clientOp{{subject: subject, reply: clientReply + "1", payload: payload}})
+		d.sleep(time.Second)
+	}
+	running := openDiskEngine(t, newCopyableFS(), store.NoBudget, virtualStart)
+	send(running, "$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
+	for _, subject := range []string{"s.a", "s.b", "s.b"} {
+		send(running, subject, "")
+	}
+	send(running, "$JS.API.CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c",
+		"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"}}`)
+	send(running, "$JS.API.STREAM.MSG.DELETE.S", `{"seq":3,"no_erase":true}`)
+	send(running, "$JS.API.CONSUMER.MSG.NEXT.S.c", `{"batch":5,"expires":1000000}`)
+
+	restarted := running.afterKill()
+	send(running, "$JS.API.CONSUMER.RESET.S.c", "")
+	send(restarted, "$JS.API.CONSUMER.RESET.S.c", "")
+	if problem := difference(restarted.describe(), running.describe()); problem != "" {
+		t.Error(problem)
+	}
+}
