@@ -56,12 +56,20 @@ func (g *guard) refreshDrops() {
 
 // rehookErrors hooks an error handler that the program has set after guard.Option.
 func (g *guard) rehookErrors(nc *nats.Conn) {
-	own := nc.ErrorHandler()
-	isHooked := natsprivate.HaveSameCode(own, newCountingHandler(nil, nil))
-	if !isHooked {
-		nc.SetErrorHandler(newCountingHandler(g, own))
-		g.onRefusal(nc, nc.LastError()) // only the program's handler may have got it
+	if isHooked(nc.ErrorHandler()) {
+		return
 	}
+	natsprivate.UpdateErrorHandler(nc, func(current nats.ErrHandler) nats.ErrHandler {
+		if isHooked(current) { // by another goroutine
+			return current
+		}
+		return newCountingHandler(g, current)
+	})
+	g.onRefusal(nc, nc.LastError()) // only the program's handler may have got it
+}
+
+func isHooked(handler nats.ErrHandler) bool {
+	return natsprivate.HaveSameCode(handler, newCountingHandler(nil, nil))
 }
 
 // newCountingHandler returns a function that has the same code address for every guard.

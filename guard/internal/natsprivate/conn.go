@@ -121,6 +121,19 @@ func TLSVersion(nc *nats.Conn) string {
 	return tls.VersionName(state.Version)
 }
 
+// UpdateErrorHandler replaces the error handler of nc in one step, so that a concurrent
+// SetErrorHandler is not lost. update must not call nc.
+func UpdateErrorHandler(nc *nats.Conn, update func(nats.ErrHandler) nats.ErrHandler) {
+	mu := field[sync.RWMutex](reflect.ValueOf(nc), "mu")
+	if mu == nil {
+		nc.SetErrorHandler(update(nc.ErrorHandler()))
+		return
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	nc.Opts.AsyncErrorCB = update(nc.Opts.AsyncErrorCB)
+}
+
 // UnflushedLocked returns a copy of nats.go's write buffer, or nil if it cannot be read. nats.go
 // must hold its lock.
 func UnflushedLocked(nc *nats.Conn) []byte {

@@ -1,6 +1,7 @@
 package natsprivate
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 
@@ -48,4 +49,21 @@ func TestTLSVersionWhileClosing(t *testing.T) {
 	nc.Close()
 	closed <- struct{}{}
 	reader.Wait()
+}
+
+func TestUpdateErrorHandlerKeepsConcurrentHandler(t *testing.T) {
+	nc := connect(t)
+	for range 100 {
+		nc.SetErrorHandler(nil)
+		var program sync.WaitGroup
+		UpdateErrorHandler(nc, func(current nats.ErrHandler) nats.ErrHandler {
+			program.Go(func() { nc.SetErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}) })
+			runtime.Gosched()
+			return current
+		})
+		program.Wait()
+		if nc.ErrorHandler() == nil {
+			t.Fatal("the program's handler is lost")
+		}
+	}
 }
