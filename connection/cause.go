@@ -157,7 +157,7 @@ func CauseOfSilence(silence heartbeat.Evidence, tcp TCPEvidence) Cause {
 		}
 		return CauseHostGone
 	// The peer's kernel answers, but not its program.
-	case acknowledged && !windowClosed:
+	case acknowledged && !windowClosed && !haveAcksStopped(silence, tcp):
 		return CauseFrozen
 	case tcp.Unacked > 0 || windowClosed:
 		return CauseHostGone
@@ -166,4 +166,23 @@ func CauseOfSilence(silence heartbeat.Evidence, tcp TCPEvidence) Cause {
 		return CauseHostGone
 	}
 	return CauseStale
+}
+
+// maxAckDelay is how long a kernel may delay an acknowledgement (RFC 9293, section 3.8.6.3).
+const maxAckDelay = 500 * time.Millisecond
+
+// haveAcksStopped reports whether the acknowledgement of a probe is overdue. TCP may not have resent anything yet: each
+// new segment restarts its timer, until the congestion window is full.
+func haveAcksStopped(silence heartbeat.Evidence, tcp TCPEvidence) bool {
+	if silence.Probes < 2 || tcp.Unacked < 2 { // one segment may have been sent just now
+		return false
+	}
+	lastAck := silence.LastHeard.Add(silence.Silence - tcp.SinceAck)
+	if !silence.LastProbe.After(lastAck) {
+		return false
+	}
+	// The next probe was sent at most one interval after that acknowledgement, unless this program was late.
+	interval := silence.LastProbe.Sub(silence.FirstProbe) / time.Duration(silence.Probes-1)
+	probeAge := tcp.SinceAck - interval - silence.Late
+	return probeAge > maxAckDelay+tcp.RTT
 }

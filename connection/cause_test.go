@@ -34,6 +34,9 @@ func TestCauseOfSilence(t *testing.T) {
 		{"something came that cannot be read, and then the host went", TCPEvidence{Known: true, Unacked: 3, Backoff: 2, SinceAck: ms(1500), Unread: 2304}, CauseHostGone},
 		{"frozen: the last probe was just sent", TCPEvidence{Known: true, Unacked: 1, SinceAck: ms(300)}, CauseFrozen},
 		{"frozen, the first probe's acknowledgement only", TCPEvidence{Known: true, SinceAck: ms(905)}, CauseFrozen},
+		{"cut at the first probe, and new data has delayed TCP's timer", TCPEvidence{Known: true, Unacked: 80, SinceAck: ms(890)}, CauseHostGone},
+		{"frozen: several messages were just sent", TCPEvidence{Known: true, Unacked: 80, SinceAck: ms(300)}, CauseFrozen},
+		{"frozen, and far away", TCPEvidence{Known: true, Unacked: 3, SinceAck: ms(890), RTT: ms(600)}, CauseFrozen},
 		{"zero window, its probes acknowledged", TCPEvidence{Known: true, Backoff: 2, SinceAck: ms(400), ZeroWindow: true, Unsent: 9000}, CauseNotReading},
 		{"a window closed before the first probe of it, and nothing acknowledged since", TCPEvidence{Known: true, SinceAck: ms(1200), ZeroWindow: true, Unsent: 9000}, CauseStale},
 		{"a window closed for the moment, by a reader slower than we are", TCPEvidence{Known: true, SinceAck: ms(4), ZeroWindow: true, Unsent: 9000}, CauseFrozen},
@@ -48,6 +51,17 @@ func TestCauseOfSilence(t *testing.T) {
 		if got := CauseOfSilence(hb, tc.tcp); got != tc.want {
 			t.Errorf("%s: %v, want %v", tc.why, got, tc.want)
 		}
+	}
+}
+
+// A program that was stopped has sent no probes in that time, so no acknowledgement is missing.
+func TestLateProbesDoNotShowALostHost(t *testing.T) {
+	start := time.Now()
+	silence := heartbeat.Evidence{LastHeard: start, Silence: 3 * time.Second, Probes: 6, Late: 1700 * time.Millisecond,
+		FirstProbe: start.Add(900 * time.Millisecond), LastProbe: start.Add(3 * time.Second)}
+	tcp := TCPEvidence{Known: true, Unacked: 2, SinceAck: 1800 * time.Millisecond}
+	if got := CauseOfSilence(silence, tcp); got != CauseFrozen {
+		t.Errorf("%v, want %v", got, CauseFrozen)
 	}
 }
 

@@ -3,9 +3,11 @@ package takeback_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
+	"vigil/connection"
 	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
@@ -122,6 +124,27 @@ func TestCutsCauseNoDuplicate(t *testing.T) {
 			s.heal()
 			s.publishFor(2 * time.Second) // a socket that was only closed would send its data in this time
 			s.finish()
+		})
+	}
+}
+
+// The last acknowledgement arrives at about the time of the first PING, as from a paused server. With BBR, TCP may resend
+// nothing until the connection is stale, since each new message restarts its timer.
+func TestCutJustBeforeTheFirstPing(t *testing.T) {
+	testenv.NeedLong(t)
+	t.Parallel()
+	for before := 830 * time.Millisecond; before < 900*time.Millisecond; before += 2 * time.Millisecond {
+		t.Run(before.String(), func(t *testing.T) {
+			t.Parallel()
+			s := newScene(t, guarded, "bbr")
+			s.publishFor(before)
+			s.cut(fault.ToHost)
+			s.publishUntil(s.hasMoved)
+			s.heal()
+			s.publishFor(2 * time.Second) // a socket that was only closed would send its data in this time
+			if o := s.finish(); strings.Contains(o.Events, connection.CauseFrozen.String()) {
+				t.Error("the client takes the server for paused")
+			}
 		})
 	}
 }
