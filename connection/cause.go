@@ -138,7 +138,10 @@ func CauseOfSilence(silence heartbeat.Evidence, tcp TCPEvidence) Cause {
 	if silence.Probes > 0 {
 		sinceProbe = silence.Silence - silence.FirstProbe.Sub(silence.LastHeard)
 	}
-	acknowledged := tcp.SinceAck <= sinceProbe+ackTolerance
+	isAckRecent := tcp.SinceAck <= sinceProbe+ackTolerance
+	// SinceAck is too long if an overloaded program has read tcp later than silence. The counters need no clock.
+	hasAckedAll := silence.Probes > 0 && tcp.Arrived > 0 && tcp.Unacked == 0 && tcp.Unsent == 0
+	acknowledged := isAckRecent || hasAckedAll
 	// If the peer reads more slowly than we send, its TCP window closes for a moment again and again. That does not
 	// count as closed. If the window stays closed, our kernel sends window probes, and Backoff increases.
 	windowClosed := tcp.ZeroWindow && tcp.Backoff > 0

@@ -36,6 +36,7 @@ func TestCauseOfSilence(t *testing.T) {
 		{"frozen, the first probe's acknowledgement only", TCPEvidence{Known: true, SinceAck: ms(905)}, CauseFrozen},
 		{"cut at the first probe, and new data has delayed TCP's timer", TCPEvidence{Known: true, Unacked: 80, SinceAck: ms(890)}, CauseHostGone},
 		{"frozen: several messages were just sent", TCPEvidence{Known: true, Unacked: 80, SinceAck: ms(300)}, CauseFrozen},
+		{"frozen, and an overloaded program has asked its kernel late", TCPEvidence{Known: true, SinceAck: ms(1856), Arrived: 3}, CauseFrozen},
 		{"frozen, and far away", TCPEvidence{Known: true, Unacked: 3, SinceAck: ms(890), RTT: ms(600)}, CauseFrozen},
 		{"zero window, its probes acknowledged", TCPEvidence{Known: true, Backoff: 2, SinceAck: ms(400), ZeroWindow: true, Unsent: 9000}, CauseNotReading},
 		{"a window closed before the first probe of it, and nothing acknowledged since", TCPEvidence{Known: true, SinceAck: ms(1200), ZeroWindow: true, Unsent: 9000}, CauseStale},

@@ -40,7 +40,15 @@ type record struct {
 	t testing.TB
 }
 
-func newRecord(t testing.TB) *record { return &record{t: t} }
+func newRecord(t testing.TB) *record {
+	r := &record{t: t}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("events:\n%v", r)
+		}
+	})
+	return r
+}
 
 // await waits for the n-th event of a kind.
 func (r *record) await(kind connection.EventKind, n int) connection.Event {

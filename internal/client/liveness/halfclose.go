@@ -15,8 +15,17 @@ const maxHalfClosed = 2 * time.Minute
 // MayBePaused reports whether the kernel of a stale connection's server still acknowledged data. That server may still read
 // the connection later.
 func MayBePaused(loss *connection.Loss) bool {
-	hasJustClosedWindow := loss.Cause == connection.CauseStale && loss.TCP.ZeroWindow // TCP has not probed it yet
-	return loss.Cause == connection.CauseFrozen || loss.Cause == connection.CauseNotReading || hasJustClosedWindow
+	switch loss.Cause {
+	case connection.CauseFrozen, connection.CauseNotReading:
+		return true
+	case connection.CauseStale:
+		tcp := loss.TCP
+		hasJustClosedWindow := tcp.ZeroWindow // TCP has not probed it yet
+		// An overloaded program may not have written its PINGs yet. Nothing then points to a cut.
+		isAllAcknowledged := tcp.Known && tcp.Unacked == 0 && tcp.Unsent == 0
+		return hasJustClosedWindow || isAllAcknowledged
+	}
+	return false
 }
 
 // HalfClose closes the socket below nc for its users: their Read and Write fail. The server sees only the end of its
