@@ -237,21 +237,34 @@ func TestRestartKeepsConsumers(t *testing.T) {
 	}
 }
 
-// The selection of last_per_subject ends with a deleted message, so no delivery shows its end.
+// The selection of last_per_subject ends with a removed message, so no delivery shows its end.
 func TestKillKeepsEndOfSelection(t *testing.T) {
+	t.Run("deleted", func(t *testing.T) {
+		compareResetAfterKill(t,
+			clientOp{subject: "$JS.API.STREAM.MSG.DELETE.S", payload: `{"seq":3,"no_erase":true}`},
+			clientOp{subject: "$JS.API.CONSUMER.MSG.NEXT.S.c", payload: `{"batch":5,"expires":1000000}`})
+	})
+	t.Run("purged", func(t *testing.T) {
+		compareResetAfterKill(t, clientOp{subject: "$JS.API.STREAM.PURGE.S", payload: `{"seq":4}`})
+	})
+}
+
+// compareResetAfterKill sends ops after a consumer has selected the messages 1 and 3 of 4.
+func compareResetAfterKill(t *testing.T, ops ...clientOp) {
 	send := func(d *diskEngine, subject, payload string) {
 		d.receive([]clientOp{{subject: subject, reply: clientReply + "1", payload: payload}})
 		d.sleep(time.Second)
 	}
 	running := openDiskEngine(t, newCopyableFS(), store.NoBudget, virtualStart)
 	send(running, "$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
-	for _, subject := range []string{"s.a", "s.b", "s.b"} {
+	for _, subject := range []string{"s.a", "s.b", "s.b", "s.not.selected"} {
 		send(running, subject, "")
 	}
 	send(running, "$JS.API.CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c",
 		"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"}}`)
-	send(running, "$JS.API.STREAM.MSG.DELETE.S", `{"seq":3,"no_erase":true}`)
-	send(running, "$JS.API.CONSUMER.MSG.NEXT.S.c", `{"batch":5,"expires":1000000}`)
+	for _, op := range ops {
+		send(running, op.subject, op.payload)
+	}
 
 	restarted := running.afterKill()
 	send(running, "$JS.API.CONSUMER.RESET.S.c", "")

@@ -224,5 +224,5 @@ func (c *State) applyChanges(changes []byte) {
 // deselect removes the messages up to a delivered one from selected.
 func (c *State) deselect(seq uint64) {
 	i, _ := slices.BinarySearch(c.selected, seq+1)
-	c.selected = c.selected[i:]
+	c.dropSelected(i)
 }

@@ -110,7 +110,7 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 		if ok {
 			return c.applyReplayPolicy(m)
 		}
-		c.dropFirstSelected()
+		c.dropSelected(1)
 		if c.selected == nil { // no delivery shows this end, and a reset depends on it
 			c.recordChange(changeSelected, 0)
 		}
@@ -229,7 +229,7 @@ func (c *State) recordDelivery(m *store.Message, d *delivery, client uint64, now
 		c.unacked.setDeliveries(d, d.deliveries+1)
 		d.queued = false
 	case len(c.selected) > 0: // m was the first message in selected
-		c.dropFirstSelected()
+		c.dropSelected(1)
 		c.decrementPending()
 		c.lastMsgTime = m.Time
 	default:
@@ -261,9 +261,9 @@ func withPayloadSize(header []byte, payload int) []byte {
 	return append(b, "\r\n\r\n"...)
 }
 
-// dropFirstSelected frees the list after its last element, because the memory budget does not count an empty list.
-func (c *State) dropFirstSelected() {
-	c.selected = c.selected[1:]
+// dropSelected drops the first n elements. It frees an empty list, because the memory budget does not count that.
+func (c *State) dropSelected(n int) {
+	c.selected = c.selected[n:]
 	if len(c.selected) == 0 {
 		c.selected = nil
 	}

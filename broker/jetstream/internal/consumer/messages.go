@@ -77,6 +77,7 @@ func (c *State) StreamPurged(isConcerned, isEmpty bool) {
 	first := c.env.Messages.State().First
 	c.nextSeq = max(c.nextSeq, first)
 	c.delivered.stream = max(c.delivered.stream, first-1)
+	c.deselect(first - 1) // as a restart does with this position
 }
 
 // Needs reports whether the consumer must still deliver a message, or waits for its ack.
