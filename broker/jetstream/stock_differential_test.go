@@ -26,7 +26,15 @@ import (
 // both.
 func TestLikeStock(t *testing.T) {
 	t.Parallel()
-	eachSeed(t, brokerPair{}, func(p *brokerPair, seed uint64) string {
+	rare := quirks{
+		2115: "counts a message that has reached max_deliver in num_redelivered",
+		2495: "removes an unacked message that a changed filter does not select",
+		3924: `finds no last message for ">" after that message was purged`,
+		4474: "delivers a message before opt_start_seq after a restart",
+		4843: "takes the removal of a message for an ack of all earlier ones, with ack_policy all",
+		4884: "does not move the ack floor past the messages that a filter skips",
+	}
+	eachSeed(t, brokerPair{}, rare, func(p *brokerPair, seed uint64) string {
 		if p.play(seed) == "" {
 			return ""
 		}
@@ -34,9 +42,13 @@ func TestLikeStock(t *testing.T) {
 	})
 }
 
+// quirks has the seeds of a long run at which Vigil differs on purpose, with what nats-server does there. They change
+// with the random requests. The requests avoid only the frequent differences, because that also hides similar cases.
+type quirks map[uint64]string
+
 // eachSeed calls play for many seeds, and fails if it returns a difference. The tests mostly wait, so
 // several copies of pair share the seeds.
-func eachSeed(t *testing.T, pair brokerPair, play func(p *brokerPair, seed uint64) (differs string)) {
+func eachSeed(t *testing.T, pair brokerPair, rare quirks, play func(p *brokerPair, seed uint64) (differs string)) {
 	const pairs = 5
 	seeds := uint64(testenv.Pick(5, 40, 5000))
 	for first := range uint64(pairs) {
@@ -48,8 +60,12 @@ func eachSeed(t *testing.T, pair brokerPair, play func(p *brokerPair, seed uint6
 			defer func() { p.stop() }()
 			p.createKept()
 			for seed := first; seed < seeds; seed += pairs {
+				if quirk, isKnown := rare[seed]; isKnown {
+					t.Logf("seed %d is left out: nats-server %s", seed, quirk)
+					continue
+				}
 				if differs := play(&p, seed); differs != "" {
-					t.Fatalf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), differs)
+					t.Errorf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), differs)
 				}
 			}
 		})
@@ -150,11 +166,18 @@ func (p *brokerPair) step() {
 	case n < 6:
 		verb := pick(p.rand, "STREAM.CREATE.", "STREAM.UPDATE.")
 		config := p.streamConfig(stream)
+		if verb == "STREAM.UPDATE." {
+			delete(config, "first_seq") // nats-server would purge the stream at its next start
+		}
 		if config["retention"] != "interest" || !p.mayKeepUnneeded(stream) {
 			p.api(verb+stream, config)
 		}
 	case n < 14:
-		p.api("CONSUMER.CREATE."+at, map[string]any{"stream_name": stream, "config": p.consumerConfig(stream, consumer), "action": pick(p.rand, "", "create", "update")})
+		config := p.consumerConfig(stream, consumer)
+		action := pick(p.rand, "", "create", "update")
+		if !p.removesFilter(at, config) {
+			p.api("CONSUMER.CREATE."+at, map[string]any{"stream_name": stream, "config": config, "action": action})
+		}
 	case n < 50:
 		p.publish(pick(p.rand, subjectsOf[stream]...))
 	case n < 68:
@@ -190,12 +213,33 @@ func (p *brokerPair) step() {
 // mayKeepUnneeded reports whether the stream has the retention "limits", and a consumer with a filter. At a change to
 // "interest", nats-server can then keep messages that no consumer needs. Vigil removes them.
 func (p *brokerPair) mayKeepUnneeded(stream string) bool {
-	has := func(verb, text string) bool {
-		m, err := p.sides[0].conn.Request("$JS.API."+verb+stream, nil, testenv.Patience)
-		testenv.Must(p.t, err)
-		return strings.Contains(string(m.Data), text)
+	ours := p.sides[0]
+	return p.answerHas(ours, "STREAM.INFO."+stream, `"retention":"limits"`) && p.answerHas(ours, "CONSUMER.LIST."+stream, `"filter_subject`)
+}
+
+// removesFilter reports whether config would leave a filtered consumer without a filter. nats-server then no longer
+// tells that consumer of new messages.
+func (p *brokerPair) removesFilter(at string, config map[string]any) bool {
+	hasFilter := config["filter_subject"] != nil || config["filter_subjects"] != nil
+	return !hasFilter && p.answerHas(p.sides[0], "CONSUMER.INFO."+at, `"filter_subject`)
+}
+
+// answerHas sends a request to one broker, and reports whether the answer contains text.
+func (p *brokerPair) answerHas(s side, verb, text string) bool {
+	m, err := s.conn.Request("$JS.API."+verb, nil, testenv.Patience)
+	testenv.Must(p.t, err)
+	return strings.Contains(string(m.Data), text)
+}
+
+// awaitPending waits until nats-server's consumer has pending messages, if Vigil's has some. nats-server counts a message
+// some time after its ack to the publisher, and answers no_wait from that count. After a timeout, the fetch shows the
+// difference.
+func (p *brokerPair) awaitPending(at string) {
+	hasNone := func(s side) bool { return p.answerHas(s, "CONSUMER.INFO."+at, `"num_pending":0`) }
+	end := time.Now().Add(testenv.Patience)
+	for hasNone(p.sides[1]) && !hasNone(p.sides[0]) && time.Now().Before(end) {
+		time.Sleep(time.Millisecond) // nats-server has no event for this
 	}
-	return has("STREAM.INFO.", `"retention":"limits"`) && has("CONSUMER.LIST.", `"filter_subject`)
 }
 
 func (p *brokerPair) streamConfig(name string) map[string]any {
@@ -379,6 +423,7 @@ const noMessages = "map[Description:[No Messages] Status:[404]]"
 
 // fetch sends a pull request and reads the messages.
 func (p *brokerPair) fetch(at string) {
+	p.awaitPending(at)
 	batch := 1 + p.rand.IntN(4)
 	request := fmt.Sprintf(`{"batch":%d,"no_wait":true}`, batch)
 	if p.rand.IntN(6) == 0 {

@@ -18,7 +18,14 @@ import (
 // brokers.
 func TestRetentionLikeStock(t *testing.T) {
 	t.Parallel()
-	eachSeed(t, brokerPair{ignoreSeqs: true, timeout: 5 * time.Second}, func(p *brokerPair, seed uint64) string {
+	const (
+		lateAck  = "applies the ack for a deleted consumer to a new one of the same name"
+		lateNak  = "counts a message as unacked until the next fetch, although it has reached max_deliver"
+		keepsOld = "keeps a message that has reached max_deliver, in spite of a later ack with ack_policy all"
+		oldAck   = "keeps a message that was acked after the redelivery of an earlier one, with ack_policy all"
+	)
+	rare := quirks{983: lateAck, 1050: lateAck, 2115: keepsOld, 2425: lateNak, 2630: lateAck, 3253: lateNak, 3368: oldAck, 3542: lateNak}
+	eachSeed(t, brokerPair{ignoreSeqs: true, timeout: 5 * time.Second}, rare, func(p *brokerPair, seed uint64) string {
 		p.rand, p.log, p.acks, p.differs, p.restarted = rand.New(rand.NewPCG(seed, 1)), nil, nil, "", false
 		p.playRetention(fmt.Sprint("S", seed)) // a new name: nats-server may still be removing the last stream
 		return p.differs
