@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -251,25 +252,42 @@ func TestKillKeepsEndOfSelection(t *testing.T) {
 
 // compareResetAfterKill sends ops after a consumer has selected the messages 1 and 3 of 4.
 func compareResetAfterKill(t *testing.T, ops ...clientOp) {
-	send := func(d *diskEngine, subject, payload string) {
-		d.receive([]clientOp{{subject: subject, reply: clientReply + "1", payload: payload}})
-		d.sleep(time.Second)
-	}
 	running := openDiskEngine(t, newCopyableFS(), store.NoBudget, virtualStart)
-	send(running, "$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
+	running.ask("$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
 	for _, subject := range []string{"s.a", "s.b", "s.b", "s.not.selected"} {
-		send(running, subject, "")
+		running.ask(subject, "")
 	}
-	send(running, "$JS.API.CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c",
+	running.ask("$JS.API.CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c",
 		"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"}}`)
 	for _, op := range ops {
-		send(running, op.subject, op.payload)
+		running.ask(op.subject, op.payload)
 	}
 
 	restarted := running.afterKill()
-	send(running, "$JS.API.CONSUMER.RESET.S.c", "")
-	send(restarted, "$JS.API.CONSUMER.RESET.S.c", "")
+	running.ask("$JS.API.CONSUMER.RESET.S.c", "")
+	restarted.ask("$JS.API.CONSUMER.RESET.S.c", "")
 	if problem := difference(restarted.describe(), running.describe()); problem != "" {
 		t.Error(problem)
+	}
+}
+
+// The delivery was not committed, so the consumer still has a message for a request with no_wait.
+func TestFetchWaitsForAnUnsentMessage(t *testing.T) {
+	d := openDiskEngine(t, newCopyableFS(), store.NoBudget, virtualStart)
+	d.ask("$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
+	d.ask("$JS.API.CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit"}}`)
+	d.ask("s.a", "the order")
+	fetch := []clientOp{{subject: "$JS.API.CONSUMER.MSG.NEXT.S.c", reply: "inbox", payload: `{"no_wait":true}`}}
+	d.receive(fetch)
+	d.runTimers()
+	d.files = d.files.clone(t)
+	d.suspend(d.out.Data, errors.New("write failed"))
+
+	d.receive(fetch)
+	d.disk = openSmallStore(t, d.files, d.meter)
+	d.resume()
+	d.sleep(time.Second)
+	if sent := fmt.Sprint(d.takeSent("inbox")); strings.Contains(sent, "No Messages") || !strings.Contains(sent, "the order") {
+		t.Errorf("the client got %q, want the message", sent)
 	}
 }

@@ -89,6 +89,12 @@ func (d *diskEngine) receive(ops []clientOp) {
 	}
 }
 
+// ask passes one request to the engine, and lets a second pass.
+func (d *diskEngine) ask(subject, payload string) {
+	d.receive([]clientOp{{subject: subject, reply: clientReply + "1", payload: payload}})
+	d.sleep(time.Second)
+}
+
 func (d *diskEngine) receiveOne(op clientOp, sid string) {
 	m := &wire.Op{Kind: wire.Msg, SID: []byte(sid), Subject: []byte(op.subject), Reply: []byte(op.reply), Content: []byte(op.payload + "\r\n")}
 	if op.header != "" {

@@ -111,7 +111,7 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 			return c.applyReplayPolicy(m)
 		}
 		c.dropSelected(1)
-		if c.selected == nil { // no delivery shows this end, and a reset depends on it
+		if c.selected == nil { // otherwise a restart restores the selection, and a reset skips messages
 			c.recordChange(changeSelected, 0)
 		}
 	}

@@ -176,9 +176,10 @@ func (c *State) checkNoWait(r *pullOptions, full bool) (status string) {
 	}
 	available := c.pending + uint64(len(c.redeliveries))
 	if available == 0 {
-		// A search would pass messages that a changed filter can still select, as it can at nats-server.
-		isAckOverdue := c.deadlines.First().At <= c.env.Clock.Now
-		mayRedeliver := isAckOverdue && !full && !c.atAckLimit()
+		// As nats-server does, answer without a search if possible. A search moves nextSeq past messages that a later
+		// filter may select.
+		isDue := c.deadlines.First().At <= c.env.Clock.Now || len(c.unsent) > 0
+		mayRedeliver := isDue && !full && !c.atAckLimit()
 		if r.Expires == 0 && !mayRedeliver {
 			return "404 No Messages"
 		}
