@@ -47,7 +47,7 @@ const (
 	// CauseNotDelivering, stale: the broker answers PINGs, but does not deliver messages. Detected only with
 	// Config.RoutedProbe or subscriber.Redundant, or if Replay or Store reach JetStream only through another server.
 	CauseNotDelivering
-	// CauseStale, stale: the broker does not answer, and this operating system gives no details.
+	// CauseStale, stale: the broker does not answer, and the kernel's data is missing or shows no reason.
 	CauseStale
 	// CauseServerError: the broker reported an error with -ERR and closed the connection. Loss.Text has the error.
 	CauseServerError
@@ -123,7 +123,7 @@ func (c Cause) Stale() bool {
 // ackTolerance is the possible error of TCPEvidence.SinceAck: the kernel's clock has ticks of up to 10 ms.
 const ackTolerance = 10 * time.Millisecond
 
-// CauseOfSilence returns the likely reason why a peer does not answer. Both arguments must be from the same moment. If
+// CauseOfSilence returns the likely reason why a peer does not answer. Both arguments should be from the same moment. If
 // tcp does not show the reason, the result is CauseStale.
 //
 // It can return CauseUnheard only if tcp.Arrived is set. To set it, store a TCPEvidence when the first probe is
@@ -139,7 +139,7 @@ func CauseOfSilence(silence heartbeat.Evidence, tcp TCPEvidence) Cause {
 		sinceProbe = silence.Silence - silence.FirstProbe.Sub(silence.LastHeard)
 	}
 	isAckRecent := tcp.SinceAck <= sinceProbe+ackTolerance
-	// SinceAck is too long if an overloaded program has read tcp later than silence. The counters need no clock.
+	// SinceAck is too long if an overloaded program has asked its kernel late. The counters need no clock.
 	hasAckedAll := silence.Probes > 0 && tcp.Arrived > 0 && tcp.Unacked == 0 && tcp.Unsent == 0
 	acknowledged := isAckRecent || hasAckedAll
 	// If the peer reads more slowly than we send, its TCP window closes for a moment again and again. That does not

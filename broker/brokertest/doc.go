@@ -102,7 +102,7 @@
 // A bubble has no sockets, so the client must run in this process and be created in the bubble.
 // Such a test should not be parallel: nats.go shares timers between all its connections, and a
 // timer must not be used outside of its bubble. Go 1.26's race detector can crash in a bubble
-// (go.dev/issue/78156). It does not with "go test -race -cpu 1".
+// (go.dev/issue/78156). To avoid that, use "go test -race -cpu 1".
 //
 // # Clients that rely on TCP
 //

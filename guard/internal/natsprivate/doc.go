@@ -8,7 +8,7 @@
 //
 //	Conn.mu
 //	  for:      locking srvPool, conn, and the public Opts.AsyncErrorCB
-//	  without:  the same as without the first two; a concurrent SetErrorHandler can be lost
+//	  without:  as without srvPool and conn; a concurrent SetErrorHandler can be lost
 //	Conn.srvPool, and each server's tlsName and URL (url before nats.go 1.49)
 //	  for:      a trial login, or an extra connection, that logs in as nats.go would
 //	  without:  the guard derives the login from the options; TLS may fail at a discovered server

@@ -12,7 +12,7 @@ import (
 // maxHalfClosed is how long a paused server has the time to read a connection that was left.
 const maxHalfClosed = 2 * time.Minute
 
-// MayBePaused reports whether the kernel of a stale connection's server still acknowledged data. That server may still read
+// MayBePaused reports whether the kernel of a stale connection's server seems to be reachable. That server may still read
 // the connection later.
 func MayBePaused(loss *connection.Loss) bool {
 	switch loss.Cause {
