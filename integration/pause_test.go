@@ -67,7 +67,11 @@ func TestClientIsPaused(t *testing.T) {
 				time.Sleep(time.Second) // the pause begins while the heartbeat runs
 				testenv.Must(t, idle.Pause(pause))
 				time.Sleep(2 * heartbeat.Default().Bound()) // long enough for a false alarm
-				if n := told.count("lost"); n > 0 {
+				closedByBroker := 0
+				if pause > 30*time.Second { // Vigil's broker closes a client that is silent for so long
+					closedByBroker = told.count(": server error: 'Stale Connection'")
+				}
+				if n := told.count("lost"); n > closedByBroker {
 					t.Errorf("%d losses:\n%s", n, told)
 				}
 			})
