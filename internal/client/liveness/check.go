@@ -59,21 +59,18 @@ type Decision struct {
 type Check struct {
 	Bound time.Duration // of the heartbeat as configured
 
-	detector        heartbeat.Detector
-	countFrom       time.Time              // a PING counts as unanswered from this time at the earliest
-	lastStep        time.Time              // when Step was last called
-	suspended       time.Duration          // Facts.Suspended at lastStep
-	lastSignOfLife  time.Time              // the server's last sign of life
-	heldAt          time.Time              // the last step at which the program held the reader
-	lastPing        time.Time              // when a PING was last sent or requested
-	acked           int64                  // bytes that the server's kernel had acknowledged at lastStep
-	ackedAt         time.Time              // the first step at which acked had its present value
-	ackedPlusWindow int64                  // acked, plus the receive window of the server's kernel
-	pingWasUnacked  bool                   // at lastStep, the server's kernel had not acknowledged the oldest unanswered PING
-	tcpAtPing       connection.TCPEvidence // Facts.TCP when the first unanswered PING was requested
-	promiseBroken   bool                   // Promise.Broken in the last EventPromise
-	alarmsUntil     time.Time              // when all false alarms are forgotten
-	routes          routeLag
+	detector       heartbeat.Detector
+	countFrom      time.Time              // a PING counts as unanswered from this time at the earliest
+	lastStep       time.Time              // when Step was last called
+	suspended      time.Duration          // Facts.Suspended at lastStep
+	lastSignOfLife time.Time              // the server's last sign of life
+	heldAt         time.Time              // the last step at which the program held the reader
+	lastPing       time.Time              // when a PING was last sent or requested
+	tcpAtPing      connection.TCPEvidence // Facts.TCP when the first unanswered PING was requested
+	promiseBroken  bool                   // Promise.Broken in the last EventPromise
+	alarmsUntil    time.Time              // when all false alarms are forgotten
+	routes         routeLag
+	upload         upload
 }
 
 const (
@@ -224,24 +221,9 @@ func (c *Check) findSignOfLife(f *Facts) time.Time {
 		f.TCP.Unread = 0 // the unread data waits for our reader, not for a lost segment
 	}
 
-	// Has the server read data that we sent before an unanswered PING? The server's kernel also acknowledges data if
-	// the server's process is stopped. But then the receive window shrinks by the same amount, and the sum of
-	// acknowledged bytes and window does not grow. So the sum must have grown, by at least half of the newly
-	// acknowledged bytes.
-	acked, ackedPlusWindow := f.Sent, f.Sent
-	if f.TCP.Known {
-		acked, ackedPlusWindow = f.TCP.Acked, f.TCP.Acked+f.Window
-	}
-	hasRead := ackedPlusWindow > c.ackedPlusWindow && 2*(ackedPlusWindow-c.ackedPlusWindow) >= acked-c.acked
-	isUnacked := f.Unanswered > 0 && acked < f.OldestEnd
-	pingStillWaits := isUnacked && c.pingWasUnacked // so the server has read data that was sent before the PING
-	if hasRead && pingStillWaits && c.lastStep.After(last) {
+	if c.upload.step(f) && c.lastStep.After(last) {
 		last = c.lastStep // the earliest possible time, so that a server that dies now is detected in time
 	}
-	if acked != c.acked {
-		c.ackedAt = f.Now
-	}
-	c.acked, c.ackedPlusWindow, c.pingWasUnacked = acked, ackedPlusWindow, isUnacked
 	return last
 }
 
@@ -256,7 +238,7 @@ func (c *Check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 	ourDataIsLost := f.TCP.Unacked > 0 && f.TCP.Backoff >= unheardBackoff
 	arrived := f.Now.Add(-f.TCP.SinceData) // when data from the server last arrived
 	// The last data of a server that has died can come just after its last acknowledgement. So it must also be recent.
-	serverStillSends := arrived.After(since) && arrived.After(c.ackedAt) && f.TCP.SinceData < bound*3/4
+	serverStillSends := arrived.After(since) && arrived.After(c.upload.ackedAt) && f.TCP.SinceData < bound*3/4
 	switch state := c.detector.State(); {
 	case state == heartbeat.StateDead:
 		return c.silentLoss(f, e)

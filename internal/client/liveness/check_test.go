@@ -200,7 +200,7 @@ func TestOurDataDoesNotArrive(t *testing.T) {
 	} {
 		var c Check
 		c.Restart(heartbeat.Default().Detector(ago(time.Millisecond)), ago(tc.began), false)
-		c.ackedAt = ago(2 * time.Second)
+		c.upload.ackedAt = ago(2 * time.Second)
 		d := c.Step(Facts{Now: now, LastByte: now, Reading: true, Pings: Pings{Last: now, Unanswered: tc.many, Oldest: ago(tc.oldest)},
 			TCP: connection.TCPEvidence{Known: true, Unacked: tc.unacked, Backoff: tc.backoff, SinceData: tc.data, SinceAck: 2 * time.Second}})
 		if d.Loss == nil && tc.want != 0 || d.Loss != nil && d.Loss.Cause != tc.want {
@@ -281,7 +281,7 @@ func TestLastDataIsNoCutInOneDirection(t *testing.T) {
 	for silence, isUnheard := range map[time.Duration]bool{1600 * time.Millisecond: false, 100 * time.Millisecond: true} {
 		l := newLine(nil)
 		now := l.start.Add(2 * time.Second)
-		l.ackedAt = now.Add(-1650 * time.Millisecond)
+		l.upload.ackedAt = now.Add(-1650 * time.Millisecond)
 		f := Facts{Now: now, LastByte: now.Add(-silence), Reading: true, Pings: Pings{Unanswered: 1, Oldest: l.start}}
 		f.TCP = connection.TCPEvidence{Known: true, Unacked: 1, Backoff: unheardBackoff, SinceData: silence, SinceAck: silence}
 		if loss := l.findLoss(&f, l.Bound); loss == nil || (loss.Cause == connection.CauseUnheard) != isUnheard {
