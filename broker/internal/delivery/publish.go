@@ -256,11 +256,15 @@ func (p *publisher) refuseOrAnswer(r *route, op *wire.Op) (isHandled bool) {
 
 // deliver stages a message for one subscription. It returns false, and stages nothing, in these cases:
 //
-//   - The subscription has ended.
+//   - The subscription has ended, or its client is closed.
 //   - It belongs to the sender, and the sender's CONNECT has "echo": false.
 //   - The message is large, and the subscriber is being closed to free memory.
 func (p *publisher) deliver(t *target, op *wire.Op, sender *Endpoint) bool {
 	if t.sub.Owner == sender && !sender.session.options.Echo {
+		return false
+	}
+	// The subscriptions of a closed client end in its next turn. Copies for them could keep all workers from that turn.
+	if t.sub.Owner.Out.IsClosed() {
 		return false
 	}
 	s := t.stage

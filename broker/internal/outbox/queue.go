@@ -3,6 +3,7 @@ package outbox
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/broker/internal/closing"
@@ -61,6 +62,8 @@ type Queue struct {
 	// running.
 	deadlineTimer *time.Timer
 	phase         phase
+	// isClosed is set with the phase closed. Publishers read it without mu.
+	isClosed atomic.Bool
 	// lastProgress is when the connection last took output. It is valid if pending is not
 	// 0.
 	lastProgress time.Time
@@ -359,6 +362,9 @@ func (q *Queue) Finish() <-chan struct{} {
 	return flushed
 }
 
+// IsClosed reports whether the outbox discards all output. It takes no lock.
+func (q *Queue) IsClosed() bool { return q.isClosed.Load() }
+
 // Discard closes the outbox and drops the queued output.
 func (q *Queue) Discard() {
 	q.mu.Lock()
@@ -370,6 +376,7 @@ func (q *Queue) Discard() {
 // buffer to the pool if a goroutine may be writing it.
 func (q *Queue) discardLocked() {
 	q.phase = closed
+	q.isClosed.Store(true)
 	for i, b := range q.queue {
 		if i > 0 || q.writer != writing {
 			mem.Put(b)
