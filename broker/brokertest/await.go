@@ -55,7 +55,7 @@ func (b *Broker) waitContext(t testing.TB, bounds []Bound) (ctx context.Context,
 	if w.within <= 0 {
 		w.within = b.untilDeadline(t)
 	}
-	ctx, cancel = context.WithTimeout(context.Background(), w.within)
+	ctx, cancel = faultproxy.WithTimeout(context.Background(), w.within)
 	return ctx, cancel, w.client
 }
 

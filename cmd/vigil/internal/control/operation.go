@@ -68,7 +68,7 @@ func waitOperation(path, summary string, keys, required []string, result any, ru
 			if within == 0 {
 				within = defaultWithin
 			}
-			ctx, cancel := context.WithTimeout(ctx, within)
+			ctx, cancel := faultproxy.WithTimeout(ctx, within)
 			defer cancel()
 			return run(ctx, s.proxy, r)
 		},

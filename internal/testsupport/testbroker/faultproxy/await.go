@@ -54,6 +54,18 @@ func (p *Proxy) addSubWaits(n int) {
 	}
 }
 
+// WithTimeout limits a wait, whose error then names this timeout. A deadline alone does not show it, because a busy
+// machine may begin the wait later.
+func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, timeout, waitLimit(timeout))
+}
+
+// waitLimit is the cause of a context from WithTimeout that has expired.
+type waitLimit time.Duration
+
+func (waitLimit) Error() string { return context.DeadlineExceeded.Error() }
+func (waitLimit) Unwrap() error { return context.DeadlineExceeded }
+
 // timeoutError returns the error of a wait that began at start and took too long. event and describe
 // are the arguments of await.
 func (p *Proxy) timeoutError(ctx context.Context, event string, start time.Time, describe func() (state string, conns []*record)) error {
@@ -63,6 +75,9 @@ func (p *Proxy) timeoutError(ctx context.Context, event string, start time.Time,
 	took := time.Since(start)
 	if deadline, ok := ctx.Deadline(); ok {
 		took = min(took, deadline.Sub(start))
+	}
+	if limit, ok := context.Cause(ctx).(waitLimit); ok {
+		took = time.Duration(limit)
 	}
 	text := fmt.Sprintf("waited %s for %s: %s", took.Round(time.Millisecond), event, state)
 	return p.errorLocked(text, conns, ctx.Err())
