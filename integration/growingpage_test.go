@@ -54,6 +54,7 @@ func TestGrowingPage(t *testing.T) {
 		s := cluster.StartFromText(t, config+"http: "+httpAddr)
 		hubs = append(hubs, &hub{Server: s, httpAddr: httpAddr})
 	}
+	hubs.awaitStreams(t) // vigil reply answers only once, and a cluster that is still forming can lose that answer
 	config := localize(between("cat > vigil.conf <<EOF\n", "EOF"))
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "vigil.conf"), []byte(config), 0o600))
 	url := localize("nats://127.0.0.1:4222")
@@ -74,6 +75,8 @@ func TestGrowingPage(t *testing.T) {
 			}
 			return string(out), err
 		}
+		cmd.Stdout = t.Output()
+		cmd.Stderr = cmd.Stdout
 		t.Cleanup(func() { _ = cmd.Wait() }) // ctx has killed it, if it still ran
 		return "", cmd.Start()
 	}
@@ -85,7 +88,15 @@ func TestGrowingPage(t *testing.T) {
 			t.Fatalf("vigil %s: %v\n%s", command, err, out)
 		}
 	}
-	testenv.Eventually(t, "the answer to vigil req", func() bool { out, err := vigil("req"); return err == nil && strings.Contains(out, "noon") })
+	var last string
+	testenv.Eventually(t, "the answer to vigil req", func() bool {
+		out, err := vigil("req")
+		if out != last {
+			t.Log("vigil req:", out)
+			last = out
+		}
+		return err == nil && strings.Contains(out, "noon")
+	})
 
 	js, err := jetstream.New(connectTo(t, url), jetstream.WithDefaultTimeout(patience))
 	testenv.Must(t, err)
@@ -99,7 +110,6 @@ func TestGrowingPage(t *testing.T) {
 	}
 	testenv.Await(t, "the acknowledgements", js.PublishAsyncComplete())
 	testenv.Must(t, nextMessage(t, consumer).DoubleAck(ctx))
-	hubs.awaitStreams(t)
 
 	out, err := vigil("move")
 	pause := regexp.MustCompile(`switched in \S+;`)
