@@ -22,8 +22,7 @@ import (
 // The test does not run parallel to others: all clients are in this process.
 func TestManyClientsComeBack(t *testing.T) {
 	testenv.NeedAll(t)
-	// A client has up to four dials at a time while this process is overloaded. They must fit into 20,000 descriptors.
-	clients := testenv.Pick(0, 600, 4500)
+	clients := testenv.Pick(0, 600, 10_000)
 	if testenv.Race {
 		clients = 500
 	}
@@ -89,7 +88,7 @@ const (
 	stormBucket = 250 * time.Millisecond // interval of the histogram in the log
 )
 
-// stormBeat has a long bound: on two CPUs, thousands of clients and their broker are sometimes late, which is not the
+// stormBeat has a long bound: on two CPUs, ten thousand clients and their broker are sometimes late, which is not the
 // subject of this test.
 var stormBeat = heartbeat.Within(20 * time.Second)
 
