@@ -217,8 +217,8 @@ func (p *brokerPair) mayKeepUnneeded(stream string) bool {
 	return p.answerHas(ours, "STREAM.INFO."+stream, `"retention":"limits"`) && p.answerHas(ours, "CONSUMER.LIST."+stream, `"filter_subject`)
 }
 
-// removesFilter reports whether config would leave a filtered consumer without a filter. nats-server then no longer
-// tells that consumer of new messages.
+// removesFilter reports whether config would leave a filtered consumer without a filter. nats-server does not
+// tell such a consumer of new messages.
 func (p *brokerPair) removesFilter(at string, config map[string]any) bool {
 	hasFilter := config["filter_subject"] != nil || config["filter_subjects"] != nil
 	return !hasFilter && p.answerHas(p.sides[0], "CONSUMER.INFO."+at, `"filter_subject`)
