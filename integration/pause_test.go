@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
@@ -68,7 +69,7 @@ func TestClientIsPaused(t *testing.T) {
 				testenv.Must(t, idle.Pause(pause))
 				time.Sleep(2 * heartbeat.Default().Bound()) // long enough for a false alarm
 				closedByBroker := 0
-				if pause > 30*time.Second { // Vigil's broker closes a client that is silent for so long
+				if broker == lab.Vigil && pause > 30*time.Second { // it closes a client that is silent for so long
 					closedByBroker = told.count(": server error: 'Stale Connection'")
 				}
 				if n := told.count("lost"); n > closedByBroker {
