@@ -103,6 +103,11 @@ func (s *serverSearch) try(ctx context.Context, a search.Attempt) (*conn, *searc
 	if !isListed {
 		return nil, &search.Failure{Outcome: search.NotListening, Err: errNotAnnounced}
 	}
+	// A single attempt must report its error in time. With Config.Dial, equal addresses may be different servers.
+	if !s.once && d.cfg.Dial == nil {
+		release := processSlots.acquire(ctx, a.Address)
+		defer release()
+	}
 	r := d.dial(ctx, &attempt{
 		server: e.server, connected: a.Connected, progressTimeout: search.ProgressTimeout(a.Busy),
 		leaveIfInfoLate: !s.once && a.Busy < maxLateInfos, usualLateness: e.usualLateness, latenessWhenLeft: e.latenessWhenLeft,

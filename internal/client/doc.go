@@ -62,6 +62,7 @@
 //
 //	connect_dial           the dialer: one attempt, at all addresses of a server's name
 //	connect_search         the client's part of a search, with its events
+//	connect_slots          limits the attempts of a process at one server
 //	connect_servers *      the order of the servers
 //	connect_others         that list, for a program that connects to each server
 //	connect_outcome *      how much work a failed attempt has cost the server
