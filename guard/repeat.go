@@ -65,8 +65,9 @@ import (
 //
 // A running attempt is not repeated while it seems to be in a queue: while older attempts get
 // answers, or while answers arrive later than wait and it is not twice as old as they were. After
-// an outage with errors, it gets at least 1 s. A service that pauses, or always needs longer than
-// wait, gets repeats and must work them off.
+// an outage with errors, it gets at least 1 s. While the connection gets no answers at all, each
+// new call takes the place of a repeat. Apart from that, a service that pauses, or always needs
+// longer than wait, gets repeats and must work them off.
 //
 // Retries within call are not counted: turn those of Publish off with
 // jetstream.WithRetryAttempts(0). Stats.Repeats of [Client] counts the repeats.

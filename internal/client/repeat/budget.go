@@ -15,8 +15,8 @@ const (
 	repeatsPerAnswer = 3
 	// probeInterval is how often an empty pool allows a repeat, which finds out whether an outage is over.
 	probeInterval = 500 * time.Millisecond
-	// maxGapWaits limits the gap between two late answers of one queue, in units of wait. The service also handles
-	// earlier repeats, and their answers are not seen.
+	// maxGapWaits limits the gap between two late answers of a short queue, in units of wait. The service also handles
+	// earlier repeats, and their answers are not seen. In a longer queue, the gap can be as long as that queue.
 	maxGapWaits = 8
 )
 
@@ -38,7 +38,7 @@ func (l *lateAnswers) add(now time.Time, took, wait time.Duration) {
 	l.took = max(took, l.took-now.Sub(l.last))
 	l.last = now
 	l.wait = wait
-	l.until = now.Add(maxGapWaits * wait)
+	l.until = now.Add(max(maxGapWaits*wait, took))
 }
 
 // holdUntil returns the time until which an attempt may still be in the queue. The factor allows for a service whose

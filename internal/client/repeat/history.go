@@ -22,7 +22,7 @@ type history struct {
 	isRecovering bool
 	// isSilent is set if a whole call has passed since the last answer. A queue may be longer than the deadlines.
 	isSilent bool
-	// backlogUntil is how long a service that has returned may work on calls that have timed out. No answers show that.
+	// backlogUntil is how long a service may work on calls that have timed out. No answers show that.
 	backlogUntil time.Time
 }
 
@@ -47,7 +47,8 @@ func (h *history) addRefusal(now time.Time) {
 
 // addTimeout records that a call has reached its deadline with a running attempt.
 func (h *history) addTimeout(now time.Time, p plan) {
-	if p.isRefused {
+	hasSeenQueue := h.late.last.After(p.started)
+	if p.isRefused || hasSeenQueue {
 		h.backlogUntil = now.Add(now.Sub(p.started))
 	}
 	if h.lastAnswer.Before(p.started) {
@@ -67,6 +68,9 @@ func (h *history) maxWork(wait time.Duration) time.Duration {
 func (h *history) holdUntil(started time.Time, wait time.Duration) time.Time {
 	nextAnswerBy := h.progress.movedAt(started).Add(h.maxWork(wait))
 	nextAnswerBy = moment.Max(nextAnswerBy, h.backlogUntil)
+	if h.lastAnswer.Before(started) { // the newest call finds out at no cost whether the silence is over
+		nextAnswerBy = moment.Max(nextAnswerBy, h.lastCall.Add(wait))
+	}
 	return moment.Max(nextAnswerBy, h.late.holdUntil(started))
 }
 

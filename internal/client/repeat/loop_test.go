@@ -67,7 +67,9 @@ func looped(f func(context.Context) error) func(context.Context) error {
 			if err == nil || ctx.Err() != nil {
 				return err
 			}
-			time.Sleep(time.Second)
+			if err := after(time.Second, nil)(ctx); err != nil {
+				return err
+			}
 		}
 	}
 }

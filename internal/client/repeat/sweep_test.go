@@ -184,3 +184,32 @@ func TestBacklogBeyondTheDeadline(t *testing.T) {
 		}
 	})
 }
+
+// The work on copies brings no answers. If that caused further copies, these services would never catch up.
+func TestCopiesCauseNoCopies(t *testing.T) {
+	const timeout = 15*time.Second - time.Microsecond // no retry of the loop falls on a deadline
+	for name, tc := range map[string]struct {
+		seed     uint64
+		isPaused bool
+		longer   time.Duration // is added to the outage
+	}{
+		"a short pause of a slow service": {721, true, 0},
+		"a long pause above capacity":     {152, true, 0},
+		"a pause that leaves little time": {308, true, 0},
+		"an outage that fails some calls": {83, false, 8 * time.Second},
+		"an outage beyond the deadline":   {658, false, 8 * time.Second},
+	} {
+		run(t, name, func(t *testing.T, c *fakeConn) {
+			s := newSetting(tc.seed)
+			s.isPaused = tc.isPaused
+			s.outage += tc.longer
+			loop := s.play(timeout, looped)
+			got := s.play(timeout, c.way)
+			for n := range s.calls {
+				if loop.took[n] < timeout && got.took[n] >= timeout {
+					t.Fatalf("%+v: call %d fails only with Do, which has made %d copies", s, n, got.copies)
+				}
+			}
+		})
+	}
+}
