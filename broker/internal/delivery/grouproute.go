@@ -151,8 +151,8 @@ func (g *groupRoute) memberAt(random uint32) *Sub {
 }
 
 // deliverToGroup stages a message for one random member of a queue group. It prefers members that
-// are not suspect. If the chosen member has just unsubscribed, another member gets the message. It
-// returns false if no member got it.
+// are not suspect. If the chosen member has just unsubscribed or is closed, another member gets
+// the message. It returns false if no member got it.
 func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint) bool {
 	chosen := g.choose(&p.client.Watch)
 	if chosen == nil {
@@ -187,7 +187,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint)
 }
 
 // deliverToMember stages a message for a member of a queue group. If the member then sends nothing,
-// it soon gets a PING, see stale.Watch.PingSoon. It returns false if the member has unsubscribed.
+// it soon gets a PING, see stale.Watch.PingSoon. It returns false where deliver does.
 func (p *publisher) deliverToMember(s *Sub, op *wire.Op, sender *Endpoint) bool {
 	stage := p.memberStage(s.Owner)
 	stage.pingSoon = true
@@ -197,8 +197,8 @@ func (p *publisher) deliverToMember(s *Sub, op *wire.Op, sender *Endpoint) bool 
 	return p.deliverOnce(stage, s, op, sender)
 }
 
-// deliverOnce stages a message for a subscription that is not in the route's targets. It returns false if
-// the subscription has ended.
+// deliverOnce stages a message for a subscription that is not in the route's targets. It returns false
+// where deliver does.
 func (p *publisher) deliverOnce(stage *stage, s *Sub, op *wire.Op, sender *Endpoint) bool {
 	t := stage.member
 	if t == nil {
