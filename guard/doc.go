@@ -91,8 +91,9 @@
 // then continue in the background. If the process exits before they end, the messages may be lost.
 // The event Closed counts them in Unconfirmed. Only Conn.Flush shows that they have arrived.
 //
-// With TLS or a WebSocket nothing is held, so Conn.Close first waits for a blocked write, as it
-// does without the guard.
+// Before that, nats.go's own Close waits for a blocked write, as it does without the guard.
+// nats.FlusherTimeout limits each write. A write blocks if the socket is full and its data cannot
+// be held: with TLS or a WebSocket, or above nats.ReconnectBufSize.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

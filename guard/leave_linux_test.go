@@ -143,6 +143,41 @@ func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 	expectPublished(t, c, published)
 }
 
+// TLS waits 5 s to write its last alert to a full socket. The guard's own wait must not come on top of that.
+func TestCloseWithTLSWaitsOnce(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	ca := pki.New(t)
+	url, paused := startPausingServer(t, ca.Server("127.0.0.1"))
+	dialer := &keepingDialer{conns: make(chan net.Conn, 1)}
+	nc, err := nats.Connect(url, nats.Secure(ca.Client()), nats.Timeout(patience), nats.SetCustomDialer(dialer), guard.Option(guard.Config{Heartbeat: never}))
+	testenv.Must(t, err)
+	defer testenv.Await(t, "the login", paused).Close()
+	testenv.Eventually(t, "a late PONG", func() bool { return guard.Status(nc).PongAge > 1300*time.Millisecond })
+	publish(t, nc, 1, 5)
+	_ = nc.FlushTimeout(time.Millisecond) // only empties nats.go's buffer
+	socket := <-dialer.conns
+	go socket.Write(make([]byte, 16<<20)) // ends with the socket
+	testenv.Eventually(t, "a full socket", func() bool { return guard.Status(nc).TCP.ZeroWindow })
+	began := time.Now()
+	nc.Close()
+	if took := time.Since(began); took >= 10*time.Second {
+		t.Errorf("Close has taken %v", took)
+	}
+}
+
+// keepingDialer passes its first socket to the test.
+type keepingDialer struct{ conns chan net.Conn }
+
+func (d *keepingDialer) Dial(network, address string) (net.Conn, error) {
+	c, err := net.Dial(network, address)
+	select {
+	case d.conns <- c:
+	default:
+	}
+	return c, err
+}
+
 // Close comes after a PONG is late, and before the connection is stale.
 func TestCloseCountsMessagesOfALateServer(t *testing.T) {
 	t.Parallel()

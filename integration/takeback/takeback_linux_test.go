@@ -107,6 +107,22 @@ func TestOrderAfterLeaving(t *testing.T) {
 	})
 }
 
+// The server looks paused at the loss, and is cut off later. With TLS, the guard writes to its socket meanwhile.
+func TestCutAfterAPause(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	forEach(t, []clientKind{guardedTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
+		testenv.Must(t, s.first.Process.Freeze())
+		testenv.Eventually(t, "the loss", func() bool { return s.report().WasLost })
+		s.cut(fault.Both)
+		testenv.Must(t, s.first.Process.Thaw())
+		s.publishUntil(s.hasMoved)
+		s.heal()
+		s.publishFor(4 * time.Second) // a socket that was only closed would send its data in this time
+		s.finish()
+	})
+}
+
 // The cut heals shortly before or after the client leaves its server.
 func TestCutsCauseNoDuplicate(t *testing.T) {
 	testenv.NeedAll(t)

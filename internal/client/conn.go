@@ -164,10 +164,10 @@ func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Lock()
 	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && c.core.cfg.KeepUnconfirmed == 0
 	c.core.mu.Unlock()
-	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss))
+	c.end(loss, hasOnlyCopy)
 }
 
-func (c *conn) end(loss *connection.Loss, halfClose bool) {
+func (c *conn) end(loss *connection.Loss, mayHalfClose bool) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
@@ -180,7 +180,7 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 		switch {
 		case c.out.exit.MustReset():
 			c.core.goUntilClosed(liveness.Reset(c.nc))
-		case halfClose:
+		case mayHalfClose && c.out.exit.MayBePaused():
 			c.core.goUntilClosed(liveness.HalfClose(c.nc))
 		}
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
@@ -193,6 +193,7 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 func (c *conn) exit(loss *connection.Loss) takeback.Exit {
 	return takeback.Exit{
 		Loss:      cmp.Or(c.stale.Load(), loss),
+		TCP:       c.TCP(),
 		HasNext:   c.out.isOwn.Load() && c.core.ctx.Err() == nil,
 		HasBuffer: c.core.cfg.AwayBuffer != 0,
 	}

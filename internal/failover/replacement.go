@@ -50,6 +50,10 @@ const (
 	ackWait = 100 * time.Millisecond
 )
 
+// GoneAfter is how often TCP must repeat a segment without an answer until a paused server counts as gone. Linux needs at
+// least 1.4 s for that. Fewer repeats are normal on a link that loses packets.
+const GoneAfter = 3
+
 // Due reports whether to close the old connection now. tcp is the kernel's data about it. Call Due about every 20 ms
 // until it returns true or data arrives on the old connection.
 func (r *Replacement) Due(now time.Time, tcp TCP) bool {
@@ -85,5 +89,5 @@ func (r *Replacement) isForgotten(now time.Time, tcp TCP) bool {
 
 // isPaused reports whether only the old server's process is stopped: its kernel still acknowledges data.
 func (r *Replacement) isPaused(tcp TCP) bool {
-	return r.Acknowledged && tcp.Known && (tcp.Unacked == 0 || tcp.Backoff == 0)
+	return r.Acknowledged && tcp.Known && (tcp.Unacked == 0 || tcp.Backoff < GoneAfter)
 }

@@ -34,6 +34,9 @@ type Client struct {
 	hasDrainSignal chan struct{} // closed by SetDrainSignal
 	done           chan struct{} // closed by Finish
 
+	// closeDeadline ends all waits of Close. Its first call begins liveness.MaxCloseWait.
+	closeDeadline func() time.Time
+
 	nc               atomic.Pointer[nats.Conn]
 	draining, closed signal
 	confirmed        atomic.Pointer[connection.Tally] // nats.go's count at the last answered PING
@@ -54,6 +57,9 @@ func (s *signal) hasFired() bool { return s.isSet() && len(*s.ch.Load()) > 0 }
 // NewClient returns the state for a nats.Conn that has not connected yet.
 func NewClient(cfg Config) *Client {
 	c := &Client{cfg: cfg, hasDrainSignal: make(chan struct{}), done: make(chan struct{})}
+	c.closeDeadline = sync.OnceValue(func() time.Time {
+		return time.Now().Add(liveness.MaxCloseWait)
+	})
 	c.confirmed.Store(new(connection.Tally))
 	return c
 }

@@ -25,7 +25,7 @@ func (c *Conn) Close() error {
 		c.finishClose()
 		return nil
 	}
-	runForClose(func() {
+	c.runForClose(func() {
 		c.sendHeldBeforeClose()
 		c.finishClose()
 	})
@@ -44,9 +44,9 @@ func (c *Conn) finishClose() {
 	c.end.allowReport()
 }
 
-// runForClose calls f, and waits for at most liveness.MaxCloseWait. After that, f continues, so
+// runForClose calls f, and waits at most until the deadline of Close. After that, f continues, so
 // that a paused server can still get the published messages while the process runs.
-func runForClose(f func()) {
+func (c *Conn) runForClose(f func()) {
 	done := make(chan struct{})
 	// May outlive the program's Close. Ends with f.
 	go func() {
@@ -55,7 +55,7 @@ func runForClose(f func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(liveness.MaxCloseWait):
+	case <-time.After(time.Until(c.client.closeDeadline())):
 	}
 }
 
@@ -64,7 +64,7 @@ func runForClose(f func()) {
 // server's machine seems to be gone.
 func (c *Conn) sendHeldBeforeClose() {
 	timeout := cmp.Or(c.client.cfg.Options.FlusherTimeout, time.Minute)
-	if loss := c.StaleLoss(); loss != nil && !liveness.MayBePaused(loss) {
+	if loss := c.StaleLoss(); loss != nil && !liveness.MayBePaused(loss, c.TCP()) {
 		timeout = min(timeout, maxHold)
 	}
 	deadline := time.Now().Add(timeout)
@@ -84,7 +84,7 @@ func (c *Conn) linger() {
 	case !state.IsLate(now), !c.hasUnconfirmedAtClose(): // an ordinary close loses nothing
 	case state.LooksPaused(now):
 		drain := liveness.HalfClose(c.Conn)
-		runForClose(func() { drain(context.Background()) })
+		c.runForClose(func() { drain(context.Background()) })
 	case !state.TCP.Known: // the server may as well be dead
 		drain := liveness.HalfClose(c.Conn)
 		// May outlive the program's Close. Ends when the server closes the socket, or after 2

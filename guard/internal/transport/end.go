@@ -65,10 +65,11 @@ func (c *Conn) End(loss *connection.Loss) {
 			c.client.awaitDrainSignal()
 			c.end.isDraining = c.client.IsDraining()
 		}
+		tcp := c.TCP() // before takeBack disconnects the socket
 		e := Ending{Loss: loss}
 		if staleLoss := c.StaleLoss(); staleLoss != nil {
 			e = Ending{Loss: staleLoss, WasStale: true}
-			e.TakenBack, e.TakeBackErr = c.takeBack(staleLoss)
+			e.TakenBack, e.TakeBackErr = c.takeBack(c.exit(staleLoss, tcp))
 		} else {
 			c.completeLoss(loss)
 		}
@@ -82,7 +83,7 @@ func (c *Conn) End(loss *connection.Loss) {
 			c.end.allowReport()
 		}
 		c.host.OnEnd(c, e)
-		c.closeSocket(e.Loss)
+		c.closeSocket(c.exit(e.Loss, tcp))
 	})
 }
 
@@ -128,19 +129,20 @@ func (c *Conn) reportAfterDrain() {
 }
 
 // exit returns the facts from which package takeback decides about the data in the socket.
-func (c *Conn) exit(loss *connection.Loss) takeback.Exit {
+func (c *Conn) exit(loss *connection.Loss, tcp connection.TCPEvidence) takeback.Exit {
 	// When an extra connection ends, its successor for replies is the program's connection.
 	program := c.client.program()
 	return takeback.Exit{
 		Loss:      loss,
+		TCP:       tcp,
 		HasNext:   program.mayReconnect() && !program.IsClosed(),
 		HasBuffer: c.client.mayReconnect() && c.client.hasReconnectBuffer(),
 		IsHidden:  !c.IsPlain(),
 	}
 }
 
-func (c *Conn) takeBack(loss *connection.Loss) (connection.Tally, error) {
-	ok, err := c.exit(loss).MayTakeBack()
+func (c *Conn) takeBack(exit takeback.Exit) (connection.Tally, error) {
+	ok, err := exit.MayTakeBack()
 	if !ok {
 		return connection.Tally{}, err
 	}
@@ -150,14 +152,14 @@ func (c *Conn) takeBack(loss *connection.Loss) (connection.Tally, error) {
 // closeSocket gives a server that may be paused a half-close, so that it still reads the published
 // messages when it continues. A server that is cut off gets a reset, so that they do not arrive
 // after newer ones.
-func (c *Conn) closeSocket(loss *connection.Loss) {
+func (c *Conn) closeSocket(exit takeback.Exit) {
 	program := c.client.program()
 	switch {
 	case program.IsClosed():
 		c.linger()
-	case liveness.MayBePaused(loss):
+	case exit.MayBePaused():
 		program.goUntilDone(liveness.HalfClose(c.Conn))
-	case c.exit(loss).MustReset():
+	case exit.MustReset():
 		program.goUntilDone(liveness.Reset(c.Conn))
 	}
 	// Close the socket first. If the program's dialer has returned a TLS connection, its Close

@@ -30,7 +30,7 @@ func (c *Conn) policyFor(loss *connection.Loss) stalePolicy {
 		return passWrites
 	case c.CanResend():
 		return holdWrites
-	case liveness.MayBePaused(loss):
+	case liveness.MayBePaused(loss, loss.TCP):
 		return passWrites
 	}
 	return delayWrites

@@ -81,6 +81,9 @@ func (c *Conn) Write(b []byte) (int, error) {
 	if !c.HasTriedLogin() {
 		c.login.observeWrite(b)
 	}
+	if c.client.IsClosed() { // TLS sends its last alert, which can wait 5 s for a full socket
+		c.client.closeDeadline()
+	}
 	c.out.isBusy.Store(true)
 	defer c.out.isBusy.Store(false)
 	if c.mustResendBefore(b) {

@@ -27,6 +27,8 @@ var cases = []struct {
 		"protected by b1, lost a1, unprotected, resumed at b1, protected by c1."},
 	{"guard waits for a paused server", script{1, guardOption, ms, ms, "b", 0, []fault{{3 * sec, pause, own, 5 * sec}}},
 		"lost a1, revived with a window."},
+	{"long pause", script{1, guardOption, ms, ms, "b", 0, []fault{{3 * sec, pause, own, 12 * sec}}},
+		"lost a1, resumed at b1 with a window."},
 	{"guard moves to the second server", script{1, guardSubscribe, ms, ms, "b", twoServers, []fault{{3 * sec, kill, own, 9 * sec}}},
 		"protected by b1, lost a1, unprotected, resumed at b1 with a window,"},
 	{"cut heals", script{1, guardOption, ms, ms, "a", twoServers, []fault{{sec, kill, spare, 20 * sec}, {3 * sec, cut, own, 4 * sec}}},

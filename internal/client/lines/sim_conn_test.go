@@ -133,6 +133,7 @@ func (c *conn) tcp() connection.TCPEvidence {
 	if c.server.has(cutDown) { // the acknowledgements are lost, too
 		tcp.Unacked, tcp.Backoff, tcp.SinceAck = len(c.waiting), c.down.backoff, tcp.SinceData
 	}
+	tcp.Retransmits = tcp.Backoff
 	return tcp
 }
 

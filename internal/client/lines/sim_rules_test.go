@@ -7,6 +7,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
 
@@ -109,6 +110,7 @@ func (h *host) checkAction(a lines.Action) {
 	case lines.Leave, lines.CloseOwn:
 		h.require(h.driver.hasLine(merge.Own), "actions", "the own line has ended already")
 		h.checkReasonToEnd(a.Loss)
+		h.checkExit(a.Loss)
 	case lines.ReportResumed:
 		h.require(h.lost != nil, "events", "Resumed without Lost")
 	}
@@ -134,6 +136,20 @@ func (h *host) checkReasonToEnd(loss *connection.Loss) {
 		h.require(!mustWait || h.now().Sub(loss.At) >= lines.DefaultPausedWait || h.spare != nil && h.spare.subjects != 0,
 			"worse", "a paused server is left before PausedWait")
 	}
+}
+
+// checkExit checks the choice between a reset and a half-close for the own line.
+func (h *host) checkExit(loss *connection.Loss) {
+	c := h.own
+	if !loss.Cause.Stale() {
+		return
+	}
+	isReset := liveness.IsCutOff(loss, c.tcp())
+	last := h.incidents[len(h.incidents)-1]
+	isOnlyPaused := last.isAlone && c.server.isPaused() && c.tcp().Known
+	h.require(!isOnlyPaused || !isReset, "worse", "a reset discards the input of a paused server")
+	hasStuckData := c.up.isCut() && len(c.up.unacked) > 0 && (last.isAlone || c.up.backoff >= 3)
+	h.require(!hasStuckData || isReset, "worse", "the old socket can send its data after the cut")
 }
 
 // expectReaction checks how soon the host reacts to a single fault.

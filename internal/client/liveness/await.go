@@ -67,7 +67,7 @@ const maxReadDelay = time.Second
 func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
 	hasArrived := tcp.Known && tcp.SinceData < min(now.Sub(loss.At)+arrivalTolerance, maxReadDelay)
 	// The kernel of a paused server acknowledges a steady flow, too. Only a backlog shows that the link is the limit.
-	mayOnlyBuffer := MayBePaused(loss) && tcp.Unsent == 0
+	mayOnlyBuffer := MayBePaused(loss, loss.TCP) && tcp.Unsent == 0
 	hasUploadResumed := tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !mayOnlyBuffer
 	return hasArrived && loss.Cause != connection.CauseUnheard || hasUploadResumed || IsAlive(a, loss, tcp, now)
 }

@@ -42,6 +42,7 @@
 //	learned        passes the measurements of a detector to the next one
 //	proxy          decides whether the connection ends at a proxy; proxy_socket collects the facts
 //	replacement    decides when to close a stale connection
+//	paused         decides whether a silent server is paused or cut off
 //	halfclose      leaves a paused server, so that it still reads what was published
 //	servers        which servers to avoid, and whether there can be a second one
 //	outage         decides on the deaf window and the risks that an EventResumed reports

@@ -5,28 +5,10 @@ import (
 	"io"
 	"net"
 	"time"
-
-	"vigil/connection"
 )
 
 // maxHalfClosed is how long a paused server has the time to read a connection that was left.
 const maxHalfClosed = 2 * time.Minute
-
-// MayBePaused reports whether the kernel of a stale connection's server seems to be reachable. That server may still read
-// the connection later.
-func MayBePaused(loss *connection.Loss) bool {
-	switch loss.Cause {
-	case connection.CauseFrozen, connection.CauseNotReading:
-		return true
-	case connection.CauseStale:
-		tcp := loss.TCP
-		hasJustClosedWindow := tcp.ZeroWindow // TCP has not probed it yet
-		// An overloaded program may not have written its PINGs yet. Nothing then points to a cut.
-		isAllAcknowledged := tcp.Known && tcp.Unacked == 0 && tcp.Unsent == 0
-		return hasJustClosedWindow || isAllAcknowledged
-	}
-	return false
-}
 
 // HalfClose closes the socket below nc for its users: their Read and Write fail. The server sees only the end of its
 // input. After a full close, a paused server would get a reset when it continues, and discard the messages that it has not

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/connection"
 	"vigil/internal/client/sockerr"
 )
 
@@ -24,10 +23,6 @@ const (
 
 // repeatedResets counts the resets that this process is repeating.
 var repeatedResets atomic.Int64
-
-// IsCutOff reports whether a lost connection must be left with Reset. Without TCP_INFO, a pause looks
-// the same as a cut, and counts as one: NATS allows a loss, but not a change of order.
-func IsCutOff(loss *connection.Loss) bool { return loss.Cause.Stale() && !MayBePaused(loss) }
 
 // Reset closes the socket below nc, and discards its data. After an ordinary close, the kernel would send that data when the
 // cut is over, and old messages would arrive after those of the next connection. If a dialer hides the socket, Reset can

@@ -19,20 +19,24 @@ var (
 
 // Exit describes the end of a connection, and decides what happens to the data in its socket.
 type Exit struct {
-	Loss      *connection.Loss // of a stale connection: the loss with which it became stale
-	HasNext   bool             // the program will publish on another connection
-	HasBuffer bool             // messages may wait for that connection
-	IsHidden  bool             // the caller cannot see the messages in the data
+	Loss      *connection.Loss       // of a stale connection: the loss with which it became stale
+	TCP       connection.TCPEvidence // just before the end
+	HasNext   bool                   // the program will publish on another connection
+	HasBuffer bool                   // messages may wait for that connection
+	IsHidden  bool                   // the caller cannot see the messages in the data
 }
+
+// MayBePaused reports whether the server may still read the data after a half-close.
+func (e Exit) MayBePaused() bool { return liveness.MayBePaused(e.Loss, e.TCP) }
 
 // MustReset reports whether the kernel must discard the data. After a cut, it would arrive after newer messages. Without
 // a next connection, there are none.
-func (e Exit) MustReset() bool { return e.HasNext && liveness.IsCutOff(e.Loss) }
+func (e Exit) MustReset() bool { return e.HasNext && liveness.IsCutOff(e.Loss, e.TCP) }
 
 // MayTakeBack reports whether the caller should use Log.Take. If not, err is the reason, or nil if none is worth reporting.
 func (e Exit) MayTakeBack() (ok bool, err error) {
 	switch {
-	case liveness.MayBePaused(e.Loss): // a reset would discard the messages that it has not read
+	case e.MayBePaused(): // a reset would discard the messages that it has not read
 		return false, ErrAcknowledged
 	case !e.MustReset():
 		return false, nil

@@ -121,11 +121,12 @@ func (s *session) leaveServer(loss *connection.Loss) {
 	if s.ctx.Err() != nil { // the client may have ended, and a paused server can still get its data
 		return
 	}
+	tcp := liveness.TCPInfo(s.server.Conn, s.server.Activity)
 	s.end(loss)
 	switch {
-	case liveness.MayBePaused(loss):
+	case liveness.MayBePaused(loss, tcp):
 		s.server.spool.leave(&s.proxy.spools)
-	case liveness.IsCutOff(loss):
+	case liveness.IsCutOff(loss, tcp):
 		repeat := liveness.Reset(s.server.Conn)
 		s.proxy.tasks.Go(func() { repeat(s.proxy.shutdown.begun) })
 	default:

@@ -1,0 +1,39 @@
+package liveness
+
+//vigil:pure
+
+import (
+	"vigil/connection"
+	"vigil/internal/failover"
+)
+
+// MayBePaused reports whether the kernel of a stale connection's server seems to be reachable. That server may still read
+// the connection later.
+//
+// tcp is the kernel's present data. The loss can be seconds old, and an overloaded program may have written its PINGs only
+// after it.
+func MayBePaused(loss *connection.Loss, tcp connection.TCPEvidence) bool {
+	if !tcp.Known { // the socket may be closed
+		tcp = loss.TCP
+	}
+	if max(tcp.Retransmits, tcp.Probes) >= failover.GoneAfter {
+		return false
+	}
+	hasNewAck := tcp.Acked > loss.TCP.Acked
+	isAllAcknowledged := tcp.Known && tcp.Unacked == 0 && tcp.Unsent == 0 // so the socket can send nothing late
+	switch loss.Cause {
+	case connection.CauseFrozen, connection.CauseNotReading:
+		return true
+	case connection.CauseStale: // the kernel had no evidence at the loss
+		return isAllAcknowledged || hasNewAck || tcp.ZeroWindow
+	case connection.CauseHostGone: // a late PING may only have been on its way
+		return isAllAcknowledged && hasNewAck
+	}
+	return false
+}
+
+// IsCutOff reports whether a lost connection must be left with Reset. Without TCP_INFO, a pause looks
+// the same as a cut, and counts as one: NATS allows a loss, but not a change of order.
+func IsCutOff(loss *connection.Loss, tcp connection.TCPEvidence) bool {
+	return loss.Cause.Stale() && !MayBePaused(loss, tcp)
+}
