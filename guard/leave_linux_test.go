@@ -150,7 +150,13 @@ func TestCloseWithTLSWaitsOnce(t *testing.T) {
 	ca := pki.New(t)
 	url, paused := startPausingServer(t, ca.Server("127.0.0.1"))
 	dialer := &keepingDialer{conns: make(chan net.Conn, 1)}
-	nc, err := nats.Connect(url, nats.Secure(ca.Client()), nats.Timeout(patience), nats.SetCustomDialer(dialer), guard.Option(guard.Config{Heartbeat: never}))
+	closed := make(chan connection.Event, 1)
+	guarded := guard.Option(guard.Config{Heartbeat: never, OnEvent: func(e connection.Event) {
+		if e.Kind == connection.EventClosed {
+			closed <- e
+		}
+	}})
+	nc, err := nats.Connect(url, nats.Secure(ca.Client()), nats.Timeout(patience), nats.SetCustomDialer(dialer), guarded)
 	testenv.Must(t, err)
 	defer testenv.Await(t, "the login", paused).Close()
 	testenv.Eventually(t, "a late PONG", func() bool { return guard.Status(nc).PongAge > 1300*time.Millisecond })
@@ -161,8 +167,11 @@ func TestCloseWithTLSWaitsOnce(t *testing.T) {
 	testenv.Eventually(t, "a full socket", func() bool { return guard.Status(nc).TCP.ZeroWindow })
 	began := time.Now()
 	nc.Close()
-	if took := time.Since(began); took >= 10*time.Second {
-		t.Errorf("Close has taken %v", took)
+	if took := time.Since(began); took < 5*time.Second || took >= 10*time.Second {
+		t.Errorf("Close has taken %v, want one wait of 5 s", took)
+	}
+	if e := testenv.Await(t, "EventClosed", closed); e.Unconfirmed.Messages != 5 {
+		t.Errorf("the event does not count 5 messages: %v", e)
 	}
 }
 

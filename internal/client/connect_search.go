@@ -103,13 +103,18 @@ func (s *serverSearch) try(ctx context.Context, a search.Attempt) (*conn, *searc
 	if !isListed {
 		return nil, &search.Failure{Outcome: search.NotListening, Err: errNotAnnounced}
 	}
+	connected := a.Connected
 	// A single attempt must report its error in time. With Config.Dial, equal addresses may be different servers.
 	if !s.once && d.cfg.Dial == nil {
-		release := processSlots.acquire(ctx, a.Address)
+		keepSlot, release := processSlots.acquire(ctx, a.Address)
 		defer release()
+		connected = func() {
+			keepSlot()
+			a.Connected()
+		}
 	}
 	r := d.dial(ctx, &attempt{
-		server: e.server, connected: a.Connected, progressTimeout: search.ProgressTimeout(a.Busy),
+		server: e.server, connected: connected, progressTimeout: search.ProgressTimeout(a.Busy),
 		leaveIfInfoLate: !s.once && a.Busy < maxLateInfos, usualLateness: e.usualLateness, latenessWhenLeft: e.latenessWhenLeft,
 	})
 	switch {

@@ -2,19 +2,24 @@ package client
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"vigil/internal/client/search"
 )
 
+// An attempt that waits for a silent server needs no CPU time, so it loses its slot.
 const (
-	// maxAttemptsAtServer is how many clients of a process may log in at one server at a time. That many TLS handshakes
-	// need about 0.3 s of CPU time, so each ends well within its timeout.
-	maxAttemptsAtServer = 256
-	// maxSlotTime keeps attempts that hang from blocking the other clients.
-	maxSlotTime = DefaultAttemptTimeout
+	slotTimeToConnect = search.ParallelDelay
+	slotTimeToLogIn   = DefaultAttemptTimeout
 )
+
+// slotsPerServer returns how many clients of this process may log in at one server at a time. A CPU needs about 0.2 s for
+// 128 TLS handshakes, so each ends well within its timeout.
+func slotsPerServer() int64 { return 128 * int64(max(2, runtime.GOMAXPROCS(0))) }
 
 // processSlots is shared by all clients that use the default dialer.
 var processSlots attemptSlots
@@ -34,19 +39,22 @@ type serverSlots struct {
 	users int // attempts that have a slot or wait for one; guarded by attemptSlots.mu
 }
 
-// acquire waits until address has a free slot, or ctx ends. In both cases, call release after the attempt.
-func (a *attemptSlots) acquire(ctx context.Context, address string) (release func()) {
+// acquire waits until address has a free slot, or ctx ends. In both cases, call connected when TCP has connected, and
+// release after the attempt.
+func (a *attemptSlots) acquire(ctx context.Context, address string) (connected, release func()) {
 	s := a.join(address)
 	if err := s.used.Acquire(ctx, 1); err != nil {
-		return func() { a.leave(address) }
+		return func() {}, func() { a.leave(address) }
 	}
 	free := sync.OnceFunc(func() { s.used.Release(1) })
-	timer := time.AfterFunc(maxSlotTime, free)
-	return func() {
+	timer := time.AfterFunc(slotTimeToConnect, free)
+	connected = func() { timer.Reset(slotTimeToLogIn) }
+	release = func() {
 		timer.Stop()
 		free()
 		a.leave(address)
 	}
+	return connected, release
 }
 
 func (a *attemptSlots) join(address string) *serverSlots {
@@ -57,7 +65,7 @@ func (a *attemptSlots) join(address string) *serverSlots {
 	}
 	s := a.servers[address]
 	if s == nil {
-		s = &serverSlots{used: semaphore.NewWeighted(maxAttemptsAtServer)}
+		s = &serverSlots{used: semaphore.NewWeighted(slotsPerServer())}
 		a.servers[address] = s
 	}
 	s.users++

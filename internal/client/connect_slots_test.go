@@ -14,19 +14,24 @@ func TestAttemptSlots(t *testing.T) {
 	for name, tc := range map[string]struct {
 		othersTake, timeout time.Duration
 		address             string
+		connects            bool
 		want                time.Duration
 	}{
-		"an attempt waits for the others": {login, time.Hour, "a", login},
-		"another server has its own":      {login, time.Hour, "b", 0},
-		"attempts hang":                   {time.Minute, time.Hour, "a", maxSlotTime},
-		"the search ends":                 {time.Minute, login, "a", login},
+		"an attempt waits for the others": {login, time.Hour, "a", true, login},
+		"another server has its own":      {login, time.Hour, "b", true, 0},
+		"attempts hang":                   {time.Minute, time.Hour, "a", true, slotTimeToLogIn},
+		"the host is silent":              {time.Minute, time.Hour, "a", false, slotTimeToConnect},
+		"the search ends":                 {time.Minute, login, "a", true, login},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			var slots attemptSlots
 			var others sync.WaitGroup
 			began := time.Now()
-			for range maxAttemptsAtServer {
-				release := slots.acquire(t.Context(), "a")
+			for range slotsPerServer() {
+				connected, release := slots.acquire(t.Context(), "a")
+				if tc.connects {
+					connected()
+				}
 				others.Go(func() {
 					defer release()
 					time.Sleep(tc.othersTake)
@@ -34,7 +39,7 @@ func TestAttemptSlots(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), tc.timeout)
 			defer cancel()
-			release := slots.acquire(ctx, tc.address)
+			_, release := slots.acquire(ctx, tc.address)
 			if waited := time.Since(began); waited != tc.want {
 				t.Errorf("%s: waited %v, want %v", name, waited, tc.want)
 			}

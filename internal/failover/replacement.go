@@ -50,8 +50,8 @@ const (
 	ackWait = 100 * time.Millisecond
 )
 
-// GoneAfter is how often TCP must repeat a segment without an answer until a paused server counts as gone. Linux needs at
-// least 1.4 s for that. Fewer repeats are normal on a link that loses packets.
+// GoneAfter is how often TCP must repeat a segment without an answer until a client takes a paused server for gone.
+// Linux needs at least 1.4 s for that. Fewer repeats are normal on a link that loses packets.
 const GoneAfter = 3
 
 // Due reports whether to close the old connection now. tcp is the kernel's data about it. Call Due about every 20 ms

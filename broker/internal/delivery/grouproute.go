@@ -187,7 +187,8 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint)
 }
 
 // deliverToMember stages a message for a member of a queue group. If the member then sends nothing,
-// it soon gets a PING, see stale.Watch.PingSoon. It returns false where deliver does.
+// it soon gets a PING, see stale.Watch.PingSoon. It returns false if the member has unsubscribed
+// or is closed.
 func (p *publisher) deliverToMember(s *Sub, op *wire.Op, sender *Endpoint) bool {
 	stage := p.memberStage(s.Owner)
 	stage.pingSoon = true
@@ -198,7 +199,7 @@ func (p *publisher) deliverToMember(s *Sub, op *wire.Op, sender *Endpoint) bool 
 }
 
 // deliverOnce stages a message for a subscription that is not in the route's targets. It returns false
-// where deliver does.
+// if the subscription has ended, or its client is closed.
 func (p *publisher) deliverOnce(stage *stage, s *Sub, op *wire.Op, sender *Endpoint) bool {
 	t := stage.member
 	if t == nil {

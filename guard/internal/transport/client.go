@@ -34,8 +34,8 @@ type Client struct {
 	hasDrainSignal chan struct{} // closed by SetDrainSignal
 	done           chan struct{} // closed by Finish
 
-	// closeDeadline ends all waits of Close. Its first call begins liveness.MaxCloseWait.
-	closeDeadline func() time.Time
+	// beginClose returns the deadline for all waits of Close. Only its first call sets it.
+	beginClose func() time.Time
 
 	nc               atomic.Pointer[nats.Conn]
 	draining, closed signal
@@ -57,7 +57,7 @@ func (s *signal) hasFired() bool { return s.isSet() && len(*s.ch.Load()) > 0 }
 // NewClient returns the state for a nats.Conn that has not connected yet.
 func NewClient(cfg Config) *Client {
 	c := &Client{cfg: cfg, hasDrainSignal: make(chan struct{}), done: make(chan struct{})}
-	c.closeDeadline = sync.OnceValue(func() time.Time {
+	c.beginClose = sync.OnceValue(func() time.Time {
 		return time.Now().Add(liveness.MaxCloseWait)
 	})
 	c.confirmed.Store(new(connection.Tally))

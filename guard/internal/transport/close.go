@@ -47,6 +47,7 @@ func (c *Conn) finishClose() {
 // runForClose calls f, and waits at most until the deadline of Close. After that, f continues, so
 // that a paused server can still get the published messages while the process runs.
 func (c *Conn) runForClose(f func()) {
+	deadline := c.client.beginClose()
 	done := make(chan struct{})
 	// May outlive the program's Close. Ends with f.
 	go func() {
@@ -55,7 +56,7 @@ func (c *Conn) runForClose(f func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(time.Until(c.client.closeDeadline())):
+	case <-time.After(time.Until(deadline)):
 	}
 }
 
@@ -64,7 +65,7 @@ func (c *Conn) runForClose(f func()) {
 // server's machine seems to be gone.
 func (c *Conn) sendHeldBeforeClose() {
 	timeout := cmp.Or(c.client.cfg.Options.FlusherTimeout, time.Minute)
-	if loss := c.StaleLoss(); loss != nil && !liveness.MayBePaused(loss, c.TCP()) {
+	if loss := c.StaleLoss(); loss != nil && !liveness.MayBePaused(loss, loss.TCP) {
 		timeout = min(timeout, maxHold)
 	}
 	deadline := time.Now().Add(timeout)

@@ -82,7 +82,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 		c.login.observeWrite(b)
 	}
 	if c.client.IsClosed() { // TLS sends its last alert, which can wait 5 s for a full socket
-		c.client.closeDeadline()
+		c.client.beginClose()
 	}
 	c.out.isBusy.Store(true)
 	defer c.out.isBusy.Store(false)

@@ -33,7 +33,7 @@ func (c Closing) IsLate(now time.Time) bool {
 // LooksPaused reports whether the server is late, although its kernel acknowledges data.
 func (c Closing) LooksPaused(now time.Time) bool {
 	if c.Stale != nil {
-		return MayBePaused(c.Stale, c.TCP)
+		return MayBePaused(c.Stale, c.Stale.TCP) // a later cut does not count: a full close would only lose more
 	}
 	isUnanswered := c.TCP.Unacked > 0 && c.TCP.Backoff > 0 && !c.TCP.ZeroWindow
 	return c.IsLate(now) && c.TCP.Known && !isUnanswered

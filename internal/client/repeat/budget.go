@@ -29,8 +29,8 @@ type lateAnswers struct {
 	until time.Time     // the queue counts as empty if no other one arrives by then
 }
 
-// add records an answer to an attempt that has run for took.
-func (l *lateAnswers) add(now time.Time, took, wait time.Duration) {
+// add records an answer to an attempt that has run for took. hasFollowers is true if a call has started meanwhile.
+func (l *lateAnswers) add(now time.Time, took, wait time.Duration, hasFollowers bool) {
 	if took <= wait { // the queue is empty, or this answer is from another service
 		l.until = moment.Min(l.until, l.last.Add(2*l.wait))
 		return
@@ -38,7 +38,11 @@ func (l *lateAnswers) add(now time.Time, took, wait time.Duration) {
 	l.took = max(took, l.took-now.Sub(l.last))
 	l.last = now
 	l.wait = wait
-	l.until = now.Add(max(maxGapWaits*wait, took))
+	gap := maxGapWaits * wait
+	if hasFollowers {
+		gap = max(gap, took)
+	}
+	l.until = now.Add(gap)
 }
 
 // holdUntil returns the time until which an attempt may still be in the queue. The factor allows for a service whose

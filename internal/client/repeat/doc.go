@@ -21,7 +21,7 @@
 //
 //   - While answers take longer than wait, an attempt only gets a copy when it is twice as old as they were.
 //   - If a call times out in a queue, copies stop for as long again, or until an answer within wait. That is assumed if it
-//     has a running attempt, and was refused or has seen late answers.
+//     has a running attempt, and was refused or has seen an answer that took over 1 s.
 //
 // # The budget
 //
@@ -38,7 +38,7 @@
 // So n calls make at most 5n + 4 attempts, plus 2 a second, plus one a second for each call whose attempts have all failed.
 //
 // Until its first answer, a service that pauses looks like one that loses requests. So it does get copies, unless
-// a new call starts within each wait: the answer to that call will show the difference.
+// a new call starts within each wait, and within each second. The answer to that call will show the difference.
 //
 // # Compared with gRPC
 //

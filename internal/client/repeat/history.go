@@ -15,6 +15,7 @@ type history struct {
 
 	lastCall        time.Time // its start
 	lastLost        time.Time // when a call has last seen the connection lost
+	lastRefusal     time.Time
 	lastAnswer      time.Time
 	lastQuickAnswer time.Time // within the wait of its call
 
@@ -36,20 +37,22 @@ func (h *history) addAnswer(a answer, wait time.Duration) {
 		h.isRecovering = false
 		h.backlogUntil = time.Time{}
 	}
-	h.late.add(a.arrived, took, wait)
+	h.late.add(a.arrived, took, wait, h.lastCall.After(a.started))
 	h.progress.add(a, h.maxWork(wait))
 }
 
 // addRefusal records an error of a refused call. It does not delay the calls to other services that answer quickly.
 func (h *history) addRefusal(now time.Time) {
+	h.lastRefusal = now
 	h.isRecovering = now.Sub(h.lastQuickAnswer) > retryWait
 }
 
 // addTimeout records that a call has reached its deadline with a running attempt.
 func (h *history) addTimeout(now time.Time, p plan) {
-	hasSeenQueue := h.late.last.After(p.started)
+	age := now.Sub(p.started)
+	hasSeenQueue := h.late.last.After(p.started) && h.late.took > retryWait // a shorter time can be the work for one request
 	if p.isRefused || hasSeenQueue {
-		h.backlogUntil = now.Add(now.Sub(p.started))
+		h.backlogUntil = now.Add(age)
 	}
 	if h.lastAnswer.Before(p.started) {
 		h.isSilent = true
@@ -68,8 +71,9 @@ func (h *history) maxWork(wait time.Duration) time.Duration {
 func (h *history) holdUntil(started time.Time, wait time.Duration) time.Time {
 	nextAnswerBy := h.progress.movedAt(started).Add(h.maxWork(wait))
 	nextAnswerBy = moment.Max(nextAnswerBy, h.backlogUntil)
-	if h.lastAnswer.Before(started) { // the newest call finds out at no cost whether the silence is over
-		nextAnswerBy = moment.Max(nextAnswerBy, h.lastCall.Add(wait))
+	hasHeardNothing := moment.Max(h.lastAnswer, h.lastRefusal).Before(started)
+	if hasHeardNothing { // the newest call finds out at no cost whether the silence is over
+		nextAnswerBy = moment.Max(nextAnswerBy, h.lastCall.Add(min(wait, retryWait)))
 	}
 	return moment.Max(nextAnswerBy, h.late.holdUntil(started))
 }

@@ -193,6 +193,23 @@ func TestTimeOfTheRepeatForALostRequest(t *testing.T) {
 		go func() { _ = c.do(0, after(outage, nil)) }() // ends with the outage
 		check(t, c, inTurn(lost, answered), outage+pollInterval+wait)
 	})
+	run(t, "steady calls to another service are refused", func(t *testing.T, c *fakeConn) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { load(200, wait/3, c.repeated(wait, refused)) })
+		check(t, c, inTurn(lost, answered), retryWait)
+	})
+	run(t, "the only call before it was late", func(t *testing.T, c *fakeConn) {
+		const late = 10 * time.Second
+		check(t, c, after(late, nil), late)
+		check(t, c, inTurn(lost, answered), late+maxGapWaits*wait)
+	})
+	run(t, "a call has timed out beside a slow answer", func(t *testing.T, c *fakeConn) {
+		const timeout = 10 * time.Second
+		go func() { _ = c.do(0, after(2*wait, nil)) }() // ends with its answer
+		_ = c.do(timeout, lost)
+		check(t, c, inTurn(lost, answered), timeout+2*retryWait)
+	})
 	run(t, "a quick answer follows a late one", func(t *testing.T, c *fakeConn) {
 		const late = 3 * time.Second
 		check(t, c, after(late, nil), late)

@@ -9,7 +9,7 @@ import (
 
 // doubtLogins limits the searches for a second line that run in this process because of a doubt. A paused server puts all
 // its clients in doubt at once. Thousands of TLS handshakes would then delay the readers, and so cause further doubts.
-// Searches after a loss, and those for Always, have no such limit.
+// Searches after a loss, and those for Always, do not count here.
 var doubtLogins loginSlots
 
 const (

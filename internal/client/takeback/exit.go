@@ -27,7 +27,12 @@ type Exit struct {
 }
 
 // MayBePaused reports whether the server may still read the data after a half-close.
-func (e Exit) MayBePaused() bool { return liveness.MayBePaused(e.Loss, e.TCP) }
+func (e Exit) MayBePaused() bool {
+	if !e.HasNext { // a later cut cannot change the order
+		return liveness.MayBePaused(e.Loss, e.Loss.TCP)
+	}
+	return liveness.MayBePaused(e.Loss, e.TCP)
+}
 
 // MustReset reports whether the kernel must discard the data. After a cut, it would arrive after newer messages. Without
 // a next connection, there are none.

@@ -29,6 +29,8 @@ type peer struct {
 	inMessage  atomic.Bool // between beginMessage and endMessage
 	hasSentAll atomic.Bool // closeWrite was called, and no write had failed
 
+	wasCutOff atomic.Bool // set by leaveServer
+
 	mu sync.Mutex
 
 	// Guarded by mu.

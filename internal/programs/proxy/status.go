@@ -263,8 +263,7 @@ func (st *status) resume(s *session) {
 		g.outage.RoutesBackAt = st.silent.RoutesBackAt(c.server.id.ID, c.since)
 		e := g.resumed(c.server, c.since)
 		e.Unconfirmed = g.server.evidence().unconfirmed
-		wasReset := g.loss.Cause.Stale() && !g.server.spool.isLeft.Load()
-		if e.Unconfirmed.Messages > 0 && wasReset {
+		if e.Unconfirmed.Messages > 0 && g.server.wasCutOff.Load() {
 			e.TakeBackErr = errNoCopy
 		}
 		s.withSubs(func(subs *subscriptions) { e.Err = subs.refusal })

@@ -118,15 +118,17 @@ func (s *session) leaveServer(loss *connection.Loss) {
 	if loss.Cause.Stale() {
 		s.proxy.dialer.servers.markSilent(s.server.address)
 	}
+	tcp := liveness.TCPInfo(s.server.Conn, s.server.Activity)
+	isCutOff := liveness.IsCutOff(loss, tcp)
+	s.server.wasCutOff.Store(isCutOff)
 	if s.ctx.Err() != nil { // the client may have ended, and a paused server can still get its data
 		return
 	}
-	tcp := liveness.TCPInfo(s.server.Conn, s.server.Activity)
 	s.end(loss)
 	switch {
 	case liveness.MayBePaused(loss, tcp):
 		s.server.spool.leave(&s.proxy.spools)
-	case liveness.IsCutOff(loss, tcp):
+	case isCutOff:
 		repeat := liveness.Reset(s.server.Conn)
 		s.proxy.tasks.Go(func() { repeat(s.proxy.shutdown.begun) })
 	default:
