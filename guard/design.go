@@ -35,9 +35,11 @@
 //	merge      which messages of two connections are new
 //	takeback   what happens to the data in an old socket
 //
-// They call a connection a line. The own line is the program's connection. The spare line is the
-// extra connection of Subscribe, which the manual calls the second line. A probe is a candidate: a
-// server that nats.go could use next.
+// They call a connection a line:
+//
+//	own line     the program's connection
+//	spare line   the extra connection of Subscribe; the manual calls it the second line
+//	probe        a candidate for nats.go's next server
 //
 // # A failover, by file
 //
@@ -64,9 +66,9 @@
 // stale transport may wait for a method of nats.Conn. The guard keeps copies of what it needs then
 // (servers.go, transport.Client).
 //
-// The caller of a function whose name ends with Locked must hold a lock. That is the one that the
-// function's comment names, or else the receiver's mu. Without either, it is guard.mu in this
-// package, Merger.mu in twolines, and the lock of the nats.Subscription in natsprivate.
+// The suffix Locked means that the caller holds the receiver's mu, unless the function's comment
+// names another lock. If the receiver has no mu, the lock is guard.mu in this package, Merger.mu in
+// twolines, and that of the nats.Subscription in natsprivate.
 //
 // # Why not another design
 //

@@ -83,6 +83,7 @@ func (d *driver) stepLocked(e lines.Event) {
 func (d *driver) addMergerFactsLocked(f *lines.Facts, m *twolines.Merger, now time.Time) {
 	g := d.guard
 	merged := m.Facts()
+	// The subscriptions need a permanent spare line, unless something prevents one.
 	f.HasAlways = merged.HasSubs && g.obstacleLocked() == nil && !g.client.IsClosed()
 	f.HasNews = merged.HasNews
 	f.IsFull = merged.IsFull

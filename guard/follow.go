@@ -38,7 +38,7 @@ func (g *guard) follow(nc *nats.Conn) {
 	defer g.onClosed(nc)
 	connected := nc.StatusChanged(nats.CONNECTED)
 	closed := nc.StatusChanged(nats.CLOSED)
-	closeSignal := nc.StatusChanged(nats.CLOSED) // unlike closed, it must keep its value
+	closeSignal := nc.StatusChanged(nats.CLOSED) // for IsClosed: the loop below empties closed
 	drainSignal := nc.StatusChanged(nats.DRAINING_SUBS)
 	if nc.IsDraining() {
 		drainSignal <- nats.DRAINING_SUBS
@@ -61,7 +61,8 @@ func (g *guard) follow(nc *nats.Conn) {
 	}
 }
 
-// setCloseSignal holds mu, so that no loss is deferred after it.
+// setCloseSignal lets the guard distinguish the program's Close from a loss. It emits a loss that
+// was deferred until then, and holds mu, so that none is deferred later.
 func (g *guard) setCloseSignal(signal chan nats.Status) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -162,8 +162,8 @@ func (g *guard) root() *guard { return cmp.Or(g.parent, g) }
 // hasConnected reports whether nats.go has ever connected through the guard.
 func (g *guard) hasConnected() bool { return g.client.Conn() != nil }
 
-// isClosedLocked is client.IsClosed, but also knows of a Close that came before the client had its
-// signal.
+// isClosedLocked reports whether the nats.Conn is closed. Unlike client.IsClosed, it also detects a
+// Close before SetCloseSignal.
 func (g *guard) isClosedLocked() bool {
 	return g.client.IsClosed() || g.current.State == connection.StateClosed
 }

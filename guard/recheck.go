@@ -62,8 +62,8 @@ func dialDirectly(old net.Conn, needsLogin bool) dialFunc {
 	if needsLogin && !isBare {
 		return nil
 	}
-	// If the address belongs to a network within the program, the kernel refuses it, and no packet
-	// leaves.
+	// Bind to the old local address. If the program's dialer has a network of its own, the bind
+	// fails, and no packet is sent.
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: local.IP, Zone: local.Zone}}
 	return d.DialContext
 }

@@ -21,8 +21,9 @@ const (
 	infoRoundTrips  = 2
 	loginRoundTrips = 6
 	closeRoundTrips = 1
-	// maxLoginAge is how long a trial login counts for its address. A load balancer may pass every
-	// second connection to the dead server, so an attempt cannot always need two that work.
+	// maxLoginAge is how long a successful trial login is reused for its address. An attempt makes
+	// two connections: that login, and one for nats.go. A load balancer may pass every second one
+	// to the dead server.
 	maxLoginAge = 3 * time.Second
 )
 

@@ -14,8 +14,8 @@ import (
 )
 
 // CheckWrites returns nil if this release of nats.go reacts to the writes of this package as
-// expected. Names and types do not show that: nats.go has changed the meaning of pBytes, and kept
-// both. Version numbers would turn the protection off at each release.
+// expected. Names and types do not show that: nats.go has changed the meaning of pBytes without
+// changing either. A list of allowed versions would turn the protection off at each new release.
 //
 // The first call tries the writes on connections in memory, which takes milliseconds. If nats.go
 // does not react at all, it takes 5 to 10 s. Later calls return the same result.

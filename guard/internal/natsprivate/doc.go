@@ -31,9 +31,10 @@
 //
 // # Fields for a subscription at two servers
 //
-// Only guard.Subscribe and guard.ChanSubscribe cause writes, and only after [CheckWrites] has tried
-// them. If a field is missing or behaves differently, they make an ordinary subscription, and
-// report the reason. A star marks a field that is written.
+// Only guard.Subscribe and guard.ChanSubscribe write private fields, and only after [CheckWrites]
+// has tried that. Within testing/synctest, it can check only names and types. If a field is missing
+// or behaves differently, they make an ordinary subscription, and report the reason. A star marks a
+// field that is written.
 //
 //	field                         needed so that
 //
@@ -56,5 +57,6 @@
 //
 // options.go uses public fields of nats.Options that older releases lack, so that the guard
 // compiles with all of them. Package guard also changes one public variable: it adds a remedy to
-// the text of nats.ErrNkeyAndUser.
+// the text of nats.ErrNkeyAndUser. And two options of a live connection are changed:
+// Opts.AsyncErrorCB in conn.go, and Opts.IgnoreAuthErrorAbort in the guard's dial.go.
 package natsprivate

@@ -31,9 +31,9 @@ type Host interface {
 	OnAlive(*Conn)
 	// OnEnd is called once, before nats.go learns of the end.
 	OnEnd(*Conn, Ending)
-	// OnClose is called after that, for each Close. Unless the client is closed, nats.go holds its
-	// lock. Before Client.SetCloseSignal, it may be closed although IsClosed is false. Its counts
-	// and its buffer do not change any more then.
+	// OnClose follows OnEnd, once for each Close. Either nats.go holds its lock, or the nats.Conn
+	// is closed, and its counts and buffer are final. Before Client.SetCloseSignal, IsClosed can
+	// miss the second case.
 	OnClose(*Conn)
 }
 
