@@ -212,7 +212,7 @@ func TestRepublishToABucketOfAnotherAccount(t *testing.T) {
 	_, err := js.Publish("S", nil)
 	testenv.Must(t, err)
 	var m *nats.RawStreamMsg
-	if !poll(func() bool { m, err = other.GetMsg("KV_b", 1); return err == nil }) || m.Subject != "$KV.b.key" {
+	if !testenv.Poll(func() bool { m, err = other.GetMsg("KV_b", 1); return err == nil }) || m.Subject != "$KV.b.key" {
 		t.Errorf("the first message of the bucket is %+v, %v; want the republished one", m, err)
 	}
 }
@@ -253,7 +253,7 @@ func TestSourceAtALeafNodeWithNarrowPermissions(t *testing.T) {
 	leaf.write("LMSG " + inbox + " $JS.ACK.READINGS.c.1.1.1.1.0@readings.pump 0\r\n\r\n" +
 		"LMSG " + inbox + " $JS.ACK.READINGS.c.1.2.2.1.0@orders.new 0\r\n\r\n")
 	var info *nats.StreamInfo
-	if !poll(func() bool { info, _ = js.StreamInfo("ALL"); return info.Sources[0].Error != nil }) {
+	if !testenv.Poll(func() bool { info, _ = js.StreamInfo("ALL"); return info.Sources[0].Error != nil }) {
 		t.Fatalf("the source has no error for the second message:\n%s", log)
 	}
 	if m, err := js.GetMsg("ALL", 1); err != nil || m.Subject != "readings.pump" || info.State.Msgs != 1 {

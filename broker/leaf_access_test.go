@@ -55,7 +55,7 @@ func TestLeafWithOperator(t *testing.T) {
 
 	claims.AddMapping("old", jwt.WeightedMapping{Subject: "new"})
 	b, _ := startLeaf(t, leafConfig(t, trust()+hub.remote("", login+", account: "+accountName)))
-	if !poll(func() bool {
+	if !testenv.Poll(func() bool {
 		a, err := hub.LookupAccount(accountName)
 		return err == nil && a.SubscriptionInterest("old")
 	}) {

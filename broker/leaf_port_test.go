@@ -91,7 +91,7 @@ func TestLeafPortMessages(t *testing.T) {
 			for _, url := range []string{first, hub.URL(), second, top.ClientURL()} {
 				nc := dialURL(t, url)
 				for _, subject := range []string{"sync.leaf", "sync.hub"} {
-					if !poll(func() bool {
+					if !testenv.Poll(func() bool {
 						_, err := nc.Request(subject, nil, 20*time.Millisecond)
 						return err == nats.ErrNoResponders
 					}) {
@@ -331,7 +331,7 @@ func TestLeafPortLimitsLeafNodes(t *testing.T) {
 	}
 	_ = nodes[0].Conn.Close()
 	log.await(t, "lost a leaf node", 1)
-	if !poll(func() bool { _, answer := dial(1024); return strings.HasPrefix(answer, "INFO") }) {
+	if !testenv.Poll(func() bool { _, answer := dial(1024); return strings.HasPrefix(answer, "INFO") }) {
 		t.Error("the broker still refuses leaf nodes")
 	}
 	for _, c := range nodes {
@@ -355,7 +355,7 @@ func TestLeafPortStreams(t *testing.T) {
 		testenv.Must(t, err)
 		_, err = own.AddStream(&nats.StreamConfig{Name: "copy", Storage: nats.MemoryStorage, Mirror: &nats.StreamSource{Name: domain, Domain: domain}})
 		testenv.Must(t, err)
-		if !poll(func() bool { m, err := own.GetMsg("copy", 1); return err == nil && m.Subject == domain }) {
+		if !testenv.Poll(func() bool { m, err := own.GetMsg("copy", 1); return err == nil && m.Subject == domain }) {
 			t.Errorf("the mirror of %s is empty", domain)
 		}
 	}

@@ -58,7 +58,7 @@ func TestLeafStreams(t *testing.T) {
 		// The mirror has the name of its origin, as after a move.
 		_, err = other.AddStream(&nats.StreamConfig{Name: name, Storage: nats.MemoryStorage, Mirror: &nats.StreamSource{Name: name, Domain: side.domain}})
 		testenv.Must(t, err)
-		if !poll(func() bool { m, err := other.GetMsg(name, stored); return err == nil && m.Subject == subject }) {
+		if !testenv.Poll(func() bool { m, err := other.GetMsg(name, stored); return err == nil && m.Subject == subject }) {
 			t.Fatalf("the mirror of %s does not get the last message", name)
 		}
 		pull, err := origin.PullSubscribe(subject, "worker")

@@ -61,20 +61,9 @@ func (l *leafLog) String() string {
 // await waits until the log has text n times.
 func (l *leafLog) await(t testing.TB, text string, n int) {
 	t.Helper()
-	if !poll(func() bool { return strings.Count(l.String(), text) >= n }) {
+	if !testenv.Poll(func() bool { return strings.Count(l.String(), text) >= n }) {
 		t.Fatalf("the log does not have %q %d times:\n%s", text, n, l)
 	}
-}
-
-// poll reports whether holds returns true within patience.
-// Unlike Eventually, it lets the caller describe a failure.
-func poll(holds func() bool) bool {
-	for until := time.Now().Add(patience); !holds(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(until) {
-			return false
-		}
-	}
-	return true
 }
 
 // leafConfig is like configOf, with monitoring, and with a detection time that suits a slow machine.
@@ -135,7 +124,7 @@ func newLeafPair(t testing.TB, leafURL, hubURL string) leafPair {
 // sync returns when each side has handled what the other side's client has sent.
 func (p leafPair) sync() {
 	p.t.Helper()
-	if !poll(func() bool {
+	if !testenv.Poll(func() bool {
 		_, err := p.leaf.Request("sync.hub", nil, patience)
 		if err == nil {
 			_, err = p.hub.Request("sync.leaf", nil, patience)
@@ -283,14 +272,14 @@ func TestLeafQueueGroupWithSuspectMembers(t *testing.T) {
 	p := newLeafPair(t, b.URL(), hub.ClientURL())
 	silent := dialRaw(t, b.Addr().String())
 	silent.write("CONNECT {\"verbose\":false}\r\nSUB work q 1\r\nSUB subscribed 2\r\n")
-	if !poll(func() bool { return hub.GlobalAccount().SubscriptionInterest("subscribed") }) {
+	if !testenv.Poll(func() bool { return hub.GlobalAccount().SubscriptionInterest("subscribed") }) {
 		t.Fatal("the local member has not subscribed")
 	}
-	if !poll(func() bool { return !hub.GlobalAccount().SubscriptionInterest("work") }) {
+	if !testenv.Poll(func() bool { return !hub.GlobalAccount().SubscriptionInterest("work") }) {
 		t.Fatal("the broker still announces the group")
 	}
 	remote := p.subscribe(p.hub, "work", "q")
-	if !poll(func() bool {
+	if !testenv.Poll(func() bool {
 		testenv.Must(t, p.leaf.Publish("work", nil))
 		n, _, _ := remote.Pending()
 		return n > 0
@@ -406,7 +395,7 @@ func TestLeafReload(t *testing.T) {
 	testenv.Must(t, b.Reload(leafConfig(t, hub.remote("", "deny_imports: a"))))
 	p.expect(p.hub, "a b", subs, 0)
 	testenv.Must(t, b.Reload(leafConfig(t, "")))
-	if !poll(func() bool { return hub.NumLeafNodes() == 0 }) {
+	if !testenv.Poll(func() bool { return hub.NumLeafNodes() == 0 }) {
 		t.Error("a removed remote is still connected")
 	}
 }
@@ -418,7 +407,7 @@ func TestLeafLoop(t *testing.T) {
 	newLeafPair(t, second.ClientURL(), first.ClientURL())
 	_, log := startLeaf(t, leafConfig(t, fmt.Sprintf(`leafnodes { remotes [ {url: "leaf://%s"}, {url: "leaf://%s"} ] }`, first.leafAddr, second.leafAddr)))
 	// Any of the three servers may detect the loop, and close one of its connections.
-	if !poll(func() bool {
+	if !testenv.Poll(func() bool {
 		return strings.Contains(log.String(), "form a loop") || second.NumLeafNodes() == 1 && strings.Count(log.String(), "connected to the hub") == 2
 	}) {
 		t.Errorf("the loop is not detected:\n%s", log)

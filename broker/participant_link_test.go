@@ -73,7 +73,7 @@ func TestMirrorsOverANarrowLink(t *testing.T) {
 		testenv.Must(t, err)
 	}
 	for other, js := range sides {
-		if !poll(func() bool { _, err := js.GetMsg("M", 1); return err == nil }) {
+		if !testenv.Poll(func() bool { _, err := js.GetMsg("M", 1); return err == nil }) {
 			t.Errorf("the mirror of the domain %s stays empty", other)
 		}
 	}

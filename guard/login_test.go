@@ -2,7 +2,6 @@ package guard_test
 
 import (
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,19 +19,14 @@ import (
 )
 
 // startTLSCluster starts n servers whose certificate is valid for name. change gets the options of each one.
-func startTLSCluster(t *testing.T, ca *pki.Authority, name string, n int, change func(i int, o *server.Options)) (all []*server.Server) {
+func startTLSCluster(t *testing.T, ca *pki.Authority, name string, n int, change func(i int, o *server.Options)) []*server.Server {
 	t.Helper()
-	var routes []*url.URL
-	for i := range n {
-		o := server.Options{TLSConfig: ca.Server(name), Routes: routes, Cluster: server.ClusterOpts{Name: "shop", Host: "127.0.0.1", Port: -1, PoolSize: -1}}
-		change(i, &o)
-		s := natsserver.Start(t, o)
-		all, routes = append(all, s), append(routes, &url.URL{Scheme: "nats-route", Host: s.ClusterAddr().String()})
+	options := make([]server.Options, n)
+	for i := range options {
+		options[i].TLSConfig = ca.Server(name)
+		change(i, &options[i])
 	}
-	for _, s := range all {
-		testenv.Eventually(t, "all routes", func() bool { return s.NumRoutes() == n-1 })
-	}
-	return all
+	return natsserver.StartCluster(t, options...)
 }
 
 // The second server would also accept plain text. The program has TLS only because of its first URL, or its first server.

@@ -102,11 +102,9 @@ func (p page) check(path string, status int) (a response) {
 // await waits until holds returns true. On a busy machine a client may suspect its broker for a moment.
 func (p page) await(what string, holds func() bool) {
 	p.t.Helper()
-	for deadline := time.Now().Add(testenv.Patience); !holds(); time.Sleep(2 * time.Millisecond) { // leaves CPU time for the clients
-		if time.Now().After(deadline) {
-			_, ready := p.get("readyz")
-			p.t.Fatalf("not so: %s; readyz says %s", what, ready)
-		}
+	if !testenv.Poll(holds) {
+		_, ready := p.get("readyz")
+		p.t.Fatalf("not so: %s; readyz says %s", what, ready)
 	}
 }
 

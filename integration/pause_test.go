@@ -31,6 +31,9 @@ func subscribe(url string) int {
 	if err == nil {
 		_, err = sub.SubscribeFunc("numbers", func(*subscriber.Msg) {})
 	}
+	if err == nil {
+		err = sub.Flush(context.Background()) // so that a pause begins while the heartbeat runs
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -65,7 +68,6 @@ func TestClientIsPaused(t *testing.T) {
 				t.Parallel()
 				h := newHost(t, mode, broker)
 				idle, told := startClient(t, h)
-				time.Sleep(time.Second) // the pause begins while the heartbeat runs
 				testenv.Must(t, idle.Pause(pause))
 				time.Sleep(2 * heartbeat.Default().Bound()) // long enough for a false alarm
 				closedByBroker := 0
@@ -86,7 +88,6 @@ func TestBrokerVanishesDuringAPause(t *testing.T) {
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
 		client, told := startClient(t, h)
-		time.Sleep(time.Second) // the pause begins while the heartbeat runs
 		testenv.Must(t, client.Freeze())
 		time.Sleep(500 * time.Millisecond) // the host vanishes in the middle of the pause
 		h.vanish(t)

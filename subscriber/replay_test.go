@@ -843,24 +843,11 @@ func TestReplayInACluster(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	const members = 3
-	var options [members]server.Options
-	var running [members]*server.Server
+	options := make([]server.Options, members)
 	for i := range options {
-		options[i] = server.Options{ServerName: fmt.Sprint("n", i), JetStream: true, StoreDir: t.TempDir(), Port: testenv.Port(t),
-			Cluster: server.ClusterOpts{Name: "shop", Host: "127.0.0.1", Port: testenv.Port(t)}}
+		options[i] = server.Options{ServerName: fmt.Sprint("n", i), JetStream: true, StoreDir: t.TempDir(), Port: testenv.Port(t)}
 	}
-	for i := range options {
-		for k := range options {
-			if k != i {
-				options[i].Routes = append(options[i].Routes, server.RoutesFromStr(fmt.Sprintf("nats-route://127.0.0.1:%d", options[k].Cluster.Port))...)
-			}
-		}
-	}
-	var starting sync.WaitGroup
-	for i := range options {
-		starting.Go(func() { running[i] = natsserver.Start(t, options[i]) })
-	}
-	starting.Wait()
+	running := natsserver.StartCluster(t, options...)
 	urls := fmt.Sprintf("%s,%s,%s", urlOf(running[0]), urlOf(running[1]), urlOf(running[2]))
 	b := &streaming{pub: connectPublisher(t, urls, publisher.Config{})}
 	patience := within(t)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -398,13 +397,9 @@ func (b *lockedBuffer) String() string {
 func TestDiscoveredServersAreSecure(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
-	opts := func(name string, routes []*url.URL) server.Options {
-		return server.Options{ServerName: name, Username: "joe", Password: password, TLS: true, TLSConfig: ca.Server("localhost"),
-			Cluster: server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: server.RANDOM_PORT}, Routes: routes}
-	}
-	one := natsserver.Start(t, opts("one", nil))
-	two := natsserver.Start(t, opts("two", []*url.URL{{Scheme: "nats", Host: one.ClusterAddr().String()}}))
-	testenv.Eventually(t, "the condition", func() bool { return one.NumRoutes() > 0 && two.NumRoutes() > 0 })
+	opts := server.Options{Username: "joe", Password: password, TLS: true, TLSConfig: ca.Server("localhost")}
+	servers := natsserver.StartCluster(t, opts, opts)
+	one, two := servers[0], servers[1]
 	ev := new(eventlog.Log)
 	sub := connect(t, "tls://localhost:"+strconv.Itoa(portOf(one)), subscriber.Config{
 		Auth: auth.Password("joe", password), TLS: ca.Client(), OnEvent: ev.Add, RetryCap: 100 * time.Millisecond})

@@ -116,12 +116,8 @@ func TestHostileConsumer(t *testing.T) {
 			flush(t, pub)
 			flush(t, sub)
 			// The broker is also in this process, and frees its buffers a little later.
-			grown := inUse() - before
-			for deadline := time.Now().Add(testenv.Patience); grown > 8<<20 && time.Now().Before(deadline); grown = inUse() - before {
-				time.Sleep(10 * time.Millisecond)
-			}
-			if grown > 8<<20 {
-				t.Errorf("%d MiB more are in use for 1 MiB that may wait", grown>>20)
+			if !testenv.Poll(func() bool { return inUse()-before <= 8<<20 }) {
+				t.Errorf("%d MiB more are in use for 1 MiB that may wait", (inUse()-before)>>20)
 			}
 			st := s.Stats()
 			if st.PendingBytes > 1<<20 || st.Pending+st.Dropped != n {

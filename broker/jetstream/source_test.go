@@ -139,14 +139,13 @@ func TestCopyingTakesSteps(t *testing.T) {
 // Unlike Eventually, it shows the last state after a timeout.
 func awaitCopies(t *testing.T, nc *nats.Conn, stream string, n int) {
 	t.Helper()
-	for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {
-		info := ask(t, nc, "$JS.API.STREAM.INFO."+stream)
-		if info["state"].(map[string]any)["messages"] == float64(n) {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("want %d messages: %v", n, info)
-		}
+	var info map[string]any
+	hasAll := testenv.Poll(func() bool {
+		info = ask(t, nc, "$JS.API.STREAM.INFO."+stream)
+		return info["state"].(map[string]any)["messages"] == float64(n)
+	})
+	if !hasAll {
+		t.Fatalf("want %d messages: %v", n, info)
 	}
 }
 

@@ -25,7 +25,7 @@ type client struct {
 	// prefix begins its subjects. With a common subject, the subscription of one client would open the routes for the others.
 	prefix string
 
-	markers sync.Map // its keys are the payloads of receivesFromAll that have arrived
+	markers sync.Map // its keys are the payloads of the markers that have arrived
 
 	mu   sync.Mutex
 	seen observation // guarded by mu
@@ -130,15 +130,31 @@ func (c *client) receivesFromAll() bool {
 	for _, s := range c.run.servers {
 		marker := nats.NewInbox()
 		testenv.Must(c.run.t, s.Local.Publish(c.subject(), []byte(marker)))
-		hasArrived := func() bool {
-			_, ok := c.markers.Load(marker)
-			return ok
-		}
-		if !becomesTrue(hasArrived) {
+		if !becomesTrue(func() bool { return c.hasMarker(marker) }) {
 			return false
 		}
 	}
 	return true
+}
+
+func (c *client) hasMarker(marker string) bool {
+	_, ok := c.markers.Load(marker)
+	return ok
+}
+
+// awaitSubscription waits until each server knows the lasting subscription.
+func (c *client) awaitSubscription() {
+	for _, s := range c.run.servers {
+		var sent []string
+		testenv.Eventually(c.run.t, "the subscription at "+s.URL(), func() bool {
+			marker := nats.NewInbox()
+			sent = append(sent, marker)
+			testenv.Must(c.run.t, s.Local.Publish(c.subject(), []byte(marker)))
+			return slices.ContainsFunc(sent, c.hasMarker)
+		})
+		last := sent[len(sent)-1] // it must not reach a short subscription
+		testenv.Eventually(c.run.t, "the last marker", func() bool { return c.hasMarker(last) })
+	}
 }
 
 // connections counts the client's connections at all servers.

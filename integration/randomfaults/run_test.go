@@ -105,11 +105,11 @@ func newRun(t *testing.T, s schedule) *run {
 	for _, kind := range publisherKinds {
 		r.senders = append(r.senders, newSender(r, kind))
 	}
-	time.Sleep(time.Second) // no event shows that all servers have the subscriptions
 	for _, c := range r.clients {
 		if problem := c.awaitHealth(); problem != "" {
 			t.Fatalf("%s before the faults: %s", c.kind, problem)
 		}
+		c.awaitSubscription()
 	}
 	return r
 }

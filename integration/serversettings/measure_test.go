@@ -114,7 +114,7 @@ func (r *trial) missedDuring(subject string, action func()) (missed []time.Durat
 func (r *trial) cost(kind string, apply func(time.Duration), length time.Duration) []value {
 	routes, reconnects := r.servers[0].State().Routes, r.subscriber.Stats().Reconnects
 	missed := r.missedDuring("news", func() {
-		time.Sleep(time.Second) // the load runs before the fault
+		r.awaitFlow("news")
 		apply(length)
 		r.servers.AwaitRoutes()
 		r.awaitFlow("news")

@@ -27,13 +27,21 @@ func MustGet[T any](t testing.TB) func(T, error) T {
 // if no event shows that state.
 func Eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
+	if !Poll(holds) {
+		t.Fatalf("waited %v for: %s", Patience, what)
+	}
+}
+
+// Poll reports whether holds returns true within Patience. Unlike Eventually, it lets the caller describe a failure.
+func Poll(holds func() bool) bool {
 	end := time.Now().Add(Patience)
 	for wait := time.Millisecond; !holds(); wait = min(2*wait, 20*time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited %v for: %s", Patience, what)
+			return false
 		}
 		time.Sleep(wait)
 	}
+	return true
 }
 
 // Await returns the next value of a channel. It ends the test after Patience. what names the awaited event.

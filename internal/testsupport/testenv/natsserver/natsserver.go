@@ -34,21 +34,28 @@ func Start(t testing.TB, o server.Options) *server.Server {
 }
 
 // StartCluster calls Start with each of the options, and waits until each pair of servers has its one route. It sets the
-// routes and their listeners. By default, the cluster has the name "c", and its servers are n1, n2 and so on.
+// routes and their listeners in options, so that Start can start a server again.
+// By default, the cluster has the name "c", and its servers are n1, n2 and so on.
 // For servers behind proxies that make faults, use natstest.StartCluster.
 func StartCluster(t testing.TB, options ...server.Options) (servers []*server.Server) {
 	t.Helper()
-	for i, o := range options {
+	var routes []*url.URL
+	for i := range options {
+		o := &options[i]
 		o.ServerName = cmp.Or(o.ServerName, fmt.Sprint("n", i+1))
 		o.Cluster.Name = cmp.Or(o.Cluster.Name, "c")
 		o.Cluster.Host = "127.0.0.1"
-		o.Cluster.Port = server.RANDOM_PORT
+		o.Cluster.Port = testenv.Port(t)
 		o.Cluster.PoolSize = -1
-		o.Routes = nil
-		for _, earlier := range servers {
-			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: earlier.ClusterAddr().String()})
+		routes = append(routes, &url.URL{Scheme: "nats-route", Host: fmt.Sprint("127.0.0.1:", o.Cluster.Port)})
+	}
+	for i := range options {
+		o := &options[i]
+		o.Routes = slices.Clone(routes[:i]) // two servers that dial each other must close one of the routes
+		if o.JetStream {                    // it takes the size of the cluster from the routes
+			o.Routes = slices.Concat(routes[:i], routes[i+1:])
 		}
-		servers = append(servers, Start(t, o))
+		servers = append(servers, Start(t, *o))
 	}
 	for _, s := range servers {
 		testenv.Eventually(t, "the routes of "+s.Name(), func() bool { return s.NumRoutes() == len(servers)-1 })
