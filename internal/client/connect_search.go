@@ -106,10 +106,10 @@ func (s *serverSearch) try(ctx context.Context, a search.Attempt) (*conn, *searc
 	connected := a.Connected
 	// A single attempt must report its error in time. With Config.Dial, equal addresses may be different servers.
 	if !s.once && d.cfg.Dial == nil {
-		keepSlot, release := processSlots.acquire(ctx, a.Address)
+		recordConnected, release := processSlots.acquire(ctx, a.Address)
 		defer release()
 		connected = func() {
-			keepSlot()
+			recordConnected()
 			a.Connected()
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -11,10 +12,11 @@ import (
 	"vigil/internal/client/search"
 )
 
-// An attempt that waits for a silent server needs no CPU time, so it loses its slot.
+// An attempt that hangs needs no CPU time, so it loses its slot after one of these times.
 const (
-	slotTimeToConnect = search.ParallelDelay
-	slotTimeToLogIn   = DefaultAttemptTimeout
+	maxSlotTime = DefaultAttemptTimeout
+	// silentSlotTime applies if no attempt has connected for maxSlotTime. One late dial shows nothing: this process may be busy.
+	silentSlotTime = search.ParallelDelay
 )
 
 // slotsPerServer returns how many clients of this process may log in at one server at a time. A CPU needs about 0.2 s for
@@ -37,6 +39,14 @@ type serverSlots struct {
 	// used is no channel, because tests in different bubbles of package synctest cannot share one.
 	used  *semaphore.Weighted
 	users int // attempts that have a slot or wait for one; guarded by attemptSlots.mu
+
+	connectedAt atomic.Int64 // when TCP has last connected, in Unix nanoseconds
+}
+
+func (s *serverSlots) recordConnected() { s.connectedAt.Store(time.Now().UnixNano()) }
+
+func (s *serverSlots) isSilent() bool {
+	return time.Since(time.Unix(0, s.connectedAt.Load())) > maxSlotTime
 }
 
 // acquire waits until address has a free slot, or ctx ends. In both cases, call connected when TCP has connected, and
@@ -47,14 +57,18 @@ func (a *attemptSlots) acquire(ctx context.Context, address string) (connected, 
 		return func() {}, func() { a.leave(address) }
 	}
 	free := sync.OnceFunc(func() { s.used.Release(1) })
-	timer := time.AfterFunc(slotTimeToConnect, free)
-	connected = func() { timer.Reset(slotTimeToLogIn) }
-	release = func() {
-		timer.Stop()
+	late := time.AfterFunc(maxSlotTime, free)
+	silent := time.AfterFunc(silentSlotTime, func() {
+		if s.isSilent() {
+			free()
+		}
+	})
+	return s.recordConnected, func() {
+		late.Stop()
+		silent.Stop()
 		free()
 		a.leave(address)
 	}
-	return connected, release
 }
 
 func (a *attemptSlots) join(address string) *serverSlots {

@@ -19,17 +19,17 @@ func TestAttemptSlots(t *testing.T) {
 	}{
 		"an attempt waits for the others": {login, time.Hour, "a", true, login},
 		"another server has its own":      {login, time.Hour, "b", true, 0},
-		"attempts hang":                   {time.Minute, time.Hour, "a", true, slotTimeToLogIn},
-		"the host is silent":              {time.Minute, time.Hour, "a", false, slotTimeToConnect},
+		"attempts hang":                   {time.Minute, time.Hour, "a", true, maxSlotTime},
+		"the host is silent":              {time.Minute, time.Hour, "a", false, silentSlotTime},
 		"the search ends":                 {time.Minute, login, "a", true, login},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			var slots attemptSlots
 			var others sync.WaitGroup
 			began := time.Now()
-			for range slotsPerServer() {
+			for i := range slotsPerServer() {
 				connected, release := slots.acquire(t.Context(), "a")
-				if tc.connects {
+				if tc.connects && i == 0 { // the other dials are late
 					connected()
 				}
 				others.Go(func() {
