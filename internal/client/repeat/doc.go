@@ -38,7 +38,7 @@
 // So n calls make at most 5n + 4 attempts, plus 2 a second, plus one a second for each call whose attempts have all failed.
 //
 // Until its first answer, a service that pauses looks like one that loses requests. So it does get copies, unless
-// a new call starts within each wait, and within each second. The answer to that call will show the difference.
+// a new call starts at least once every wait and every second. The answer to that call will show the difference.
 //
 // # Compared with gRPC
 //

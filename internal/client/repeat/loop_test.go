@@ -204,7 +204,7 @@ func TestTimeOfTheRepeatForALostRequest(t *testing.T) {
 		check(t, c, after(late, nil), late)
 		check(t, c, inTurn(lost, answered), late+maxGapWaits*wait)
 	})
-	run(t, "a call has timed out beside a slow answer", func(t *testing.T, c *fakeConn) {
+	run(t, "a call has timed out after a slow answer", func(t *testing.T, c *fakeConn) {
 		const timeout = 10 * time.Second
 		go func() { _ = c.do(0, after(2*wait, nil)) }() // ends with its answer
 		_ = c.do(timeout, lost)
