@@ -19,8 +19,8 @@ const (
 	silentSlotTime = search.ParallelDelay
 )
 
-// slotsPerServer returns how many clients of this process may log in at one server at a time. A CPU needs about 0.2 s for
-// 128 TLS handshakes, so each ends well within its timeout.
+// slotsPerServer returns how many clients of this process may log in at one server at a time. The number grows with the
+// CPUs, because each TLS handshake must end within its timeout.
 func slotsPerServer() int64 { return 128 * int64(max(2, runtime.GOMAXPROCS(0))) }
 
 // processSlots is shared by all clients that use the default dialer.
