@@ -69,9 +69,9 @@ func (m *Machine) needsRecheck() bool {
 		return true
 	case connection.CauseFrozen:
 		// Just after a cut, the server's kernel can acknowledge the PINGs before it sends its own
-		// data again. That looks like a pause. PausedWait gives it the time, but a spare line with
-		// all messages ends that wait.
-		return m.spareHasAll()
+		// data again. That looks like a pause. PausedWait gives it the time, unless the host does not
+		// wait, or a spare line with all messages ends that wait.
+		return m.facts.PausedWait <= 0 || m.spareHasAll()
 	}
 	return false
 }

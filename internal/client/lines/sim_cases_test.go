@@ -40,6 +40,8 @@ var cases = []struct {
 	{"short cut in one direction", script{5574, redundant, 10 * ms, 50 * ms, "abc", 0, []fault{{3 * sec, cutUp, own, 1742 * ms}}}, ""},
 	{"short cut looks like a pause", script{16350, redundant, 50 * ms, 50 * ms, "a", twoServers, []fault{{1854 * ms, cutDown, own, 1573 * ms}}},
 		"protected by b1, lost a1, revived"},
+	{"short cut without PausedWait", script{16350, noSecondLine, 50 * ms, 50 * ms, "a", twoServers | noPausedWait, []fault{{1854 * ms, cutDown, own, 1573 * ms}}},
+		"lost a1, revived"},
 	{"both servers fail", script{1, redundant, ms, ms, "c", 0, []fault{{3 * sec, pause, own, 3 * sec}, {3300 * ms, cut, spare, 4 * sec}}},
 		"protected by b1, lost a1, unprotected, revived"},
 	{"proxy waits for a paused server", script{1, proxy, ms, ms, "a", 0, []fault{{3 * sec, pause, own, 5 * sec}}},

@@ -68,6 +68,9 @@ func (h *host) step(e lines.Event) {
 	h.checkProgress()
 	f := &h.facts
 	*f = lines.Facts{HasNews: h.hasNews, IsFull: h.isFull, PausedWait: lines.DefaultPausedWait}
+	if h.script.has(noPausedWait) {
+		f.PausedWait = 0
+	}
 	f.RecheckWait = lines.RecheckWait(h.own.answers.MinRTT)
 	for _, s := range h.merges.All() {
 		f.HasAlways = f.HasAlways || s.Host.Lines == merge.Always

@@ -45,10 +45,11 @@ const (
 	fastFlow      // several messages of a publisher are in a route at once
 	noTCPInfo
 	twoServers
-	idleEnd // the run continues until the host is at rest
+	idleEnd      // the run continues until the host is at rest
+	noPausedWait // as behind a proxy
 )
 
-var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd")
+var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait")
 
 func (s *script) has(o option) bool { return s.with&o != 0 }
 func (s *script) hasAlways() bool   { return s.host == redundant || s.host == guardSubscribe }
