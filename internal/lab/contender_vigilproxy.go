@@ -93,12 +93,15 @@ func (v *vigilProxyEvents) handle(e proxy.Event) {
 	switch {
 	case e.Note != "":
 		fmt.Fprintln(v.notes, "vigil proxy:", e.Note)
+	case e.Kind != connection.EventConnected && !v.hasConnected:
+		fmt.Fprintln(v.notes, "vigil proxy:", e.Event)
 	case e.Kind == connection.EventConnected && v.hasConnected:
 		// After a loss that the proxy has reported, the event is EventResumed. Other reconnects must count, too.
 		v.Report(Event{Kind: EventLost, Cause: "the client has reconnected to the proxy", SelfDetected: true})
 		v.Report(Event{Kind: EventConnected})
 	case e.Kind == connection.EventConnected:
 		v.hasConnected = true
+		fmt.Fprintln(v.notes, "vigil proxy:", e.Event)
 	default:
 		v.reportLoss(e.Event)
 		v.reportDeaf(e.Event)

@@ -149,12 +149,17 @@ func (s *Stage) startClient(ctx context.Context, c *ClientProcess) (err error) {
 			}
 		}
 	}
-	starting, cancel := context.WithTimeout(ctx, 2*StartTimeout)
+	starting, cancel := context.WithTimeout(ctx, c.startTimeout())
 	defer cancel()
 	if c.Contender.Start != nil {
-		// The user's program (Command) does not report the messages that it receives.
-		if err := c.Contender.Start(starting, s, c); err != nil || c.Command != "" {
+		if err := c.Contender.Start(starting, s, c); err != nil {
+			if c.VigilProxy != nil {
+				return fmt.Errorf("%w; last lines of its proxy: %q", err, c.VigilProxy.LastWords())
+			}
 			return err
+		}
+		if c.Command != "" { // the user's program does not report the messages that it receives
+			return nil
 		}
 		return c.Record.awaitFirst(ctx)
 	}
@@ -170,6 +175,15 @@ func (s *Stage) startClient(ctx context.Context, c *ClientProcess) (err error) {
 		return err
 	}
 	return c.Record.awaitFirst(ctx)
+}
+
+// startTimeout returns how long the client may take to start and subscribe.
+func (c *ClientProcess) startTimeout() time.Duration {
+	if c.NATSJS != nil {
+		// Node needs far more CPU time to start than a Go program. Then nats.js waits for 20 s before it reports a failed login.
+		return 6 * StartTimeout
+	}
+	return 2 * StartTimeout
 }
 
 // Processes returns the client's process, and that of its proxy if it has one.

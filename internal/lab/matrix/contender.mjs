@@ -32,6 +32,7 @@ const report = (kind, more = {}) => {
 process.stdin.on("end", () => process.exit()).resume();
 
 const { behindProxy, ...settings } = JSON.parse(options);
+process.stderr.write(`connecting, ${Math.round(performance.now())} ms after the start\n`);
 const nc = await connect({ servers: `nats://${address}`, name, ...settings });
 nc.subscribe(subject, {
   callback: (err, m) => {
