@@ -31,7 +31,7 @@ import (
 //     with a PING.
 //   - the consumer was deleted, has its maximum of waiting requests, or has no leader while
 //     JetStream as a whole works. The guard requests the consumer's info, and perhaps the
-//     account's. It needs the permission for both.
+//     account's. If the server denies the latter, the connection stays, too.
 //   - any consumer has closed this connection within the last minute. That pause doubles each time,
 //     up to an hour.
 //   - nats.go drains, or has nats.NoReconnect.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -55,18 +56,24 @@ func (v consumerView) isExplainedByServer() bool {
 			return true
 		}
 		hasNoLeader := info.Cluster != nil && info.Cluster.Leader == ""
-		return hasNoLeader && v.reachesJetStream()
+		return hasNoLeader && v.mayReachJetStream()
 	case errors.Is(err, jetstream.ErrConsumerNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
 		return true
 	}
-	return v.reachesJetStream() // then only the servers of this consumer are away
+	return v.mayReachJetStream() // then only the servers of this consumer are away
 }
 
-// reachesJetStream returns false if the server is cut off from its cluster, or if most of the
+// mayReachJetStream returns false if the server is cut off from its cluster, or if most of the
 // cluster is away.
-func (v consumerView) reachesJetStream() bool {
+func (v consumerView) mayReachJetStream() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), consumerInfoTimeout)
 	defer cancel()
 	_, err := v.JS.AccountInfo(ctx)
-	return err == nil
+	return err == nil || isDeniedInfo(v.JS.Conn().LastError())
+}
+
+// isDeniedInfo reports whether the server has denied a request for an info. That request times out,
+// which shows nothing about the cluster.
+func isDeniedInfo(err error) bool {
+	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), ".INFO")
 }

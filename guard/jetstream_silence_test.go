@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -22,12 +23,23 @@ type fakeJetStream struct {
 	pull          nats.MsgHandler // nil means no responders
 }
 
+// denied is a value of account: the user may not send that request.
+const denied = "denied"
+
 func ignore(*nats.Msg) {}
 
 // consume starts n consumers with a heartbeat of 500 ms.
 func (f fakeJetStream) consume(t *testing.T, n int, handler jetstream.MessageHandler) *record {
 	t.Cleanup(func() { time.Sleep(5 * time.Second) }) // nothing waits for nats.go's calls of the error handlers
-	nc, r := connectInMemory(t, natstest.Start(t), guard.Config{})
+	var cfg natstest.Config
+	if f.account == denied {
+		limits := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"api.INFO"}}}
+		cfg.Server = func(o *server.Options) {
+			o.NoAuthUser = "app"
+			o.Users = []*server.User{{Username: "app", Permissions: limits}}
+		}
+	}
+	nc, r := connectInMemory(t, natstest.Start(t, cfg), guard.Config{})
 	subscribe := testenv.MustGet[*nats.Subscription](t)
 	answer := func(subject, data string) *nats.Subscription {
 		return subscribe(nc.Subscribe(subject, func(m *nats.Msg) {
@@ -60,12 +72,13 @@ func TestSilentConsumers(t *testing.T) {
 		fakeJetStream
 		closes int
 	}{
-		"requests are lost":     {fakeJetStream{healthyInfo, "{}", ignore}, 1},
-		"the server is cut off": {fakeJetStream{"", "", nil}, 1},
-		"no leader":             {fakeJetStream{"", "{}", ignore}, 0},
-		"a replica answers":     {fakeJetStream{`{"name":"c","cluster":{"name":"east"}}`, "{}", ignore}, 0},
-		"deleted":               {fakeJetStream{`{"error":{"code":404,"err_code":10014}}`, "", nil}, 0},
-		"too many requests":     {fakeJetStream{`{"name":"c","config":{"max_waiting":2},"num_waiting":2}`, "{}", ignore}, 0},
+		"requests are lost":      {fakeJetStream{healthyInfo, "{}", ignore}, 1},
+		"the server is cut off":  {fakeJetStream{"", "", nil}, 1},
+		"no leader":              {fakeJetStream{"", "{}", ignore}, 0},
+		"no permission to check": {fakeJetStream{"", denied, ignore}, 0},
+		"a replica answers":      {fakeJetStream{`{"name":"c","cluster":{"name":"east"}}`, "{}", ignore}, 0},
+		"deleted":                {fakeJetStream{`{"error":{"code":404,"err_code":10014}}`, "", nil}, 0},
+		"too many requests":      {fakeJetStream{`{"name":"c","config":{"max_waiting":2},"num_waiting":2}`, "{}", ignore}, 0},
 		"messages between the misses": {fakeJetStream{healthyInfo, "{}", func(m *nats.Msg) {
 			requests[m.Reply]++
 			if requests[m.Reply]%7 == 0 {
