@@ -236,10 +236,7 @@ func (p *brokerPair) answerHas(s side, verb, text string) bool {
 // difference.
 func (p *brokerPair) awaitPending(at string) {
 	hasNone := func(s side) bool { return p.answerHas(s, "CONSUMER.INFO."+at, `"num_pending":0`) }
-	end := time.Now().Add(testenv.Patience)
-	for hasNone(p.sides[1]) && !hasNone(p.sides[0]) && time.Now().Before(end) {
-		time.Sleep(time.Millisecond) // nats-server has no event for this
-	}
+	testenv.Poll(func() bool { return !hasNone(p.sides[1]) || hasNone(p.sides[0]) })
 }
 
 func (p *brokerPair) streamConfig(name string) map[string]any {

@@ -113,7 +113,7 @@ func (p *brokerPair) worker(name, retention string, all bool) map[string]any {
 // some time after its answers, and without an event.
 func (p *brokerPair) waitForSameState(stream string) {
 	var held [2]any
-	for end := time.Now().Add(testenv.Patience); p.differs == ""; time.Sleep(time.Millisecond) {
+	isSame := func() bool {
 		for i, s := range p.sides {
 			m, err := s.conn.Request("$JS.API.STREAM.INFO."+stream, []byte(`{"deleted_details":true,"subjects_filter":">"}`), testenv.Patience)
 			if err != nil {
@@ -125,11 +125,9 @@ func (p *brokerPair) waitForSameState(stream string) {
 			}
 			held[i] = p.cleaned(info.State)
 		}
-		if reflect.DeepEqual(held[0], held[1]) {
-			return
-		}
-		if time.Now().After(end) {
-			p.differs = fmt.Sprintf("ours:  %s\nstock: %s", without(held[0], held[1]), without(held[1], held[0]))
-		}
+		return reflect.DeepEqual(held[0], held[1])
+	}
+	if p.differs == "" && !testenv.Poll(isSame) {
+		p.differs = fmt.Sprintf("ours:  %s\nstock: %s", without(held[0], held[1]), without(held[1], held[0]))
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
-// spreadTime is enough for a message or a subscription to reach all servers.
+// spreadTime is enough for a message or a subscription to reach all servers. A marker cannot replace it: a client may
+// still be deaf from an earlier fault, and the next fault must not wait for that client.
 const spreadTime = 500 * time.Millisecond
 
 // apply returns when the fault is over, and the routes work again.

@@ -50,6 +50,9 @@ func TestPowerLoss(t *testing.T) {
 		if o.TakenBack == 0 && kind != guardedTLS { // the guard is beneath TLS, and cannot take messages back
 			t.Error("no message was taken back")
 		}
+		if kind == guardedTLS && !strings.Contains(o.Events, "none taken back: ") {
+			t.Error("no event says why no message was taken back")
+		}
 		if kind == resending && o.lost > 0 {
 			t.Error("messages are lost despite ResendUnacknowledged")
 		}
@@ -96,14 +99,16 @@ func TestShortCutCostsNothing(t *testing.T) {
 func TestOrderAfterLeaving(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	forEach(t, []clientKind{guarded, guardedTLS, ownClient, ownClientTLS, behindProxy}, func(_ *testing.T, _ clientKind, s *scene) {
+	forEach(t, []clientKind{guarded, guardedTLS, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, kind clientKind, s *scene) {
 		s.publishFor(300 * time.Millisecond)
 		s.cut(fault.Both)
 		s.publishFor(3 * time.Second)
 		s.publishUntil(s.hasMoved)
 		s.heal()
 		s.publishFor(4 * time.Second) // a socket that was only closed sends again about 3.3 s and 6.6 s after the cut began
-		s.finish()
+		if o := s.finish(); kind == behindProxy && !strings.Contains(o.Events, "none taken back: the proxy") {
+			t.Error("no event says why no message was taken back")
+		}
 	})
 }
 
