@@ -45,8 +45,8 @@ func (v *supervisor) facts(now time.Time) lines.Facts {
 	}
 	if loss := v.staleLoss; loss != nil {
 		f.TCP = own.TCP()
-		waitsForProgram := f.TCP.Unread > 0 && loss.Cause != connection.CauseUnheard // the reader never waits for a write
-		f.IsRecovering = waitsForProgram || liveness.IsRecovering(own.Activity, loss, f.TCP, now)
+		waitsForReader := liveness.WaitsForReader(loss, f.TCP, own.Busy.Load(), now)
+		f.IsRecovering = waitsForReader || liveness.IsRecovering(own.Activity, loss, f.TCP, now)
 	}
 	return f
 }

@@ -30,11 +30,12 @@ func (s ServerID) isSame(other ServerID) bool {
 // The decision depends on which server has answered.
 type Replacement struct {
 	// Fixed before the first Due.
-	Old, New     ServerID
-	Acknowledged bool          // the old server's kernel still acknowledged data when the connection became stale
-	SilentSince  time.Time     // when data last arrived on the old connection
-	Answered     time.Time     // when the server answered on the new one
-	MaxPause     time.Duration // how long to wait for a paused server while another one answers
+	Old, New    ServerID
+	SilentSince time.Time     // when data last arrived on the old connection
+	Answered    time.Time     // when the server answered on the new one
+	MaxPause    time.Duration // how long to wait for a paused server while another one answers
+
+	Acknowledged bool // the old server's kernel has acknowledged data during the silence
 
 	begun        bool
 	resentBefore int       // TCP.Resent at the first call of Due

@@ -228,7 +228,7 @@ func (m *Machine) updateReplacement() {
 		}
 		m.own.replacement = &liveness.Replacement{
 			Old:         m.facts.Lines[merge.Own].Server.ServerID,
-			Cause:       loss.Cause,
+			Loss:        loss,
 			SilentSince: silentSince,
 			Answered:    moment.Max(answer.answeredAt, loss.At), // a spare may precede the loss
 			MaxPause:    m.facts.PausedWait,

@@ -65,7 +65,7 @@ func (m *Machine) recheckOrWake() bool {
 // needsRecheck reports whether the host might close a line that only waits for TCP's next attempt.
 func (m *Machine) needsRecheck() bool {
 	switch m.outage.loss.Cause {
-	case connection.CauseHostGone, connection.CauseUnheard, connection.CauseStale:
+	case connection.CauseHostGone, connection.CauseUnheard, connection.CauseStalled, connection.CauseStale:
 		return true
 	case connection.CauseFrozen:
 		// Just after a cut, the server's kernel can acknowledge the PINGs before it sends its own

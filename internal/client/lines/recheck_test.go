@@ -12,6 +12,13 @@ import (
 
 // On a busy machine, both servers answer after RecheckWait. The old one is first, so its line stays.
 func TestLateRecheck(t *testing.T) {
+	// A cut that is over can have each of these causes.
+	for _, cause := range []connection.Cause{connection.CauseHostGone, connection.CauseStalled, connection.CauseFrozen} {
+		t.Run(cause.String(), func(t *testing.T) { checkLateRecheck(t, cause) })
+	}
+}
+
+func checkLateRecheck(t *testing.T, cause connection.Cause) {
 	old := Server{ServerID: liveness.ServerID{Address: "a", ID: "A"}, Cluster: "c"}
 	other := Server{ServerID: liveness.ServerID{Address: "b", ID: "B"}, Cluster: "c"}
 	m := New(Config{})
@@ -28,13 +35,13 @@ func TestLateRecheck(t *testing.T) {
 		return slices.IndexFunc(actions, func(a Action) bool { return a.Kind == kind })
 	}
 	step(Event{Kind: Opened})
-	loss := &connection.Loss{Cause: connection.CauseHostGone, At: now.Add(2 * time.Second)}
+	loss := &connection.Loss{Cause: cause, At: now.Add(2 * time.Second)}
 	loss.Evidence.LastHeard = now
 	now = loss.At
 	step(Event{Kind: Stale, Loss: loss})
 
 	now = now.Add(4 * RecheckWait(0))
-	if now.Before(actions[index(Recheck)].At) {
+	if i := index(Recheck); i >= 0 && now.Before(actions[i].At) {
 		step(Event{Kind: Rechecked, Loss: loss, Server: old})
 	}
 	step(Event{Kind: Found, Server: other})

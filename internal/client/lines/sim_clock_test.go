@@ -91,6 +91,7 @@ type pipe struct {
 	isClosed bool
 	restarts int // of the sender's machine, which forgets its segments
 
+	upload    time.Duration // what is left of the option slowUpload
 	unacked   []func()
 	backoff   int
 	acked     int64
@@ -111,6 +112,8 @@ func (p *pipe) send(segment func()) {
 	})
 }
 
+func (p *pipe) isUploading() bool { return p.backoff > 0 && p.upload > 0 }
+
 // transmit doubles its wait after each failure. So a silence can last twice as long as its cut.
 func (p *pipe) transmit() {
 	switch {
@@ -120,6 +123,11 @@ func (p *pipe) transmit() {
 			p.backoff++
 			p.transmit()
 		})
+	case p.isUploading():
+		p.upload -= 100 * ms
+		p.acked++
+		p.arrivedAt = p.clock.elapsed
+		p.clock.after(100*ms, p.transmit)
 	default:
 		p.backoff, p.acked, p.arrivedAt = 0, p.acked+int64(len(p.unacked)), p.clock.elapsed
 		p.reader.push(p.unacked...)

@@ -37,6 +37,9 @@ func (s *server) accept() *conn {
 	c := &conn{world: s.world, server: s, info: s.info(), heard: s.now()}
 	c.up = pipe{clock: &s.clock, delay: s.between(s.script.link/2, s.script.link), arrivedAt: s.elapsed}
 	c.down = c.up
+	if s.script.has(slowUpload) {
+		c.up.upload = 6 * sec
+	}
 	c.up.isCut, c.up.reader.isBlocked = func() bool { return s.has(powerLoss, isolate, cut, cutUp) }, s.isPaused
 	c.down.isCut, c.down.reader.isBlocked = func() bool { return s.has(powerLoss, isolate, cut, cutDown) }, s.isProgramSlow
 	c.answers.Add(s.now().Add(-2*c.up.delay), s.now())
@@ -130,6 +133,9 @@ func (c *conn) tcp() connection.TCPEvidence {
 	if c.down.reader.isRunning {
 		tcp.Unread--
 	}
+	if c.script.has(lostSegment) && c.down.isCut() {
+		tcp.Unread++
+	}
 	if c.server.has(cutDown) { // the acknowledgements are lost, too
 		tcp.Unacked, tcp.Backoff, tcp.SinceAck = len(c.waiting), c.down.backoff, tcp.SinceData
 	}
@@ -177,5 +183,7 @@ func (c *conn) isAlive(loss *connection.Loss) bool {
 }
 
 func (c *conn) isRecovering(loss *connection.Loss) bool {
-	return c.isAlive(loss) || loss.Cause != connection.CauseUnheard && c.tcp().Unread > 0
+	tcp := c.tcp()
+	waitsForReader := liveness.WaitsForReader(loss, tcp, c.isProgramSlow(), c.now())
+	return c.isAlive(loss) || waitsForReader || liveness.HasUploadResumed(loss, tcp)
 }

@@ -47,9 +47,13 @@ const (
 	twoServers
 	idleEnd      // the run continues until the host is at rest
 	noPausedWait // as behind a proxy
+
+	// Random scripts do not have these.
+	slowUpload  // after a cut, a large message is ahead of the PINGs
+	lostSegment // the last segment before a cut arrives, but the one before it does not
 )
 
-var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait")
+var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload lostSegment")
 
 func (s *script) has(o option) bool { return s.with&o != 0 }
 func (s *script) hasAlways() bool   { return s.host == redundant || s.host == guardSubscribe }
@@ -62,9 +66,9 @@ func randomScript(seed uint64) script {
 		seed: seed, host: oneOf(r, subscriber, subscriber, redundant, redundant, redundant, noSecondLine, publisher, guardOption, guardSubscribe, guardSubscribe, proxy),
 		link: oneOf(r, ms, ms, 10*ms, 50*ms), route: oneOf(r, ms, 10*ms, 50*ms), publishers: oneOf(r, "abc", "abc", "bc", "ab", "a", "b", "c"),
 	}
-	for i := range optionNames {
+	for o := option(1); o < slowUpload; o <<= 1 {
 		if r.IntN(6) == 0 {
-			s.with |= 1 << i
+			s.with |= o
 		}
 	}
 	if s.has(twoServers) && s.publishers == "c" { // lines that have differed need a message to be protected again

@@ -65,11 +65,29 @@ const maxReadDelay = time.Second
 // IsRecovering is like IsAlive, but also counts data that is not read yet, and an upload that continues. It is the last check
 // before a stale connection is closed.
 func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
-	hasArrived := tcp.Known && tcp.SinceData < min(now.Sub(loss.At)+arrivalTolerance, maxReadDelay)
+	hasNewData := hasArrivedSince(loss, tcp, now) && tcp.SinceData < maxReadDelay
+	return hasNewData && loss.Cause != connection.CauseUnheard || HasUploadResumed(loss, tcp) || IsAlive(a, loss, tcp, now)
+}
+
+// WaitsForReader reports whether a stale connection has data that its reader will get. It is for a reader that never waits
+// for a write. isBusy is true while the program delays that reader.
+//
+// Unread data alone does not show that: it may wait for a lost segment, which a dead server never sends again.
+func WaitsForReader(loss *connection.Loss, tcp connection.TCPEvidence, isBusy bool, now time.Time) bool {
+	mayBeReadable := isBusy || hasArrivedSince(loss, tcp, now)
+	return tcp.Unread > 0 && mayBeReadable && loss.Cause != connection.CauseUnheard
+}
+
+// hasArrivedSince reports whether the kernel has received data since the loss. Data after a lost segment does not count.
+func hasArrivedSince(loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
+	return tcp.Known && tcp.SinceData < now.Sub(loss.At)+arrivalTolerance
+}
+
+// HasUploadResumed reports whether an upload has made progress since the loss, and continues.
+func HasUploadResumed(loss *connection.Loss, tcp connection.TCPEvidence) bool {
 	// The kernel of a paused server acknowledges a steady flow, too. Only a backlog shows that the link is the limit.
 	mayOnlyBuffer := MayBePaused(loss, loss.TCP) && tcp.Unsent == 0
-	hasUploadResumed := tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !mayOnlyBuffer
-	return hasArrived && loss.Cause != connection.CauseUnheard || hasUploadResumed || IsAlive(a, loss, tcp, now)
+	return tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !mayOnlyBuffer
 }
 
 // maxAckGap is how long an upload may get no acknowledgement, and still make progress. On a narrow link, TCP needs over a
@@ -96,6 +114,6 @@ func IsAlive(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now
 	}
 	// LastHeard is the time of the last read, and a recent read can return data that arrived before the loss.
 	// So also check that the kernel's last data is more recent than the loss.
-	arrived := !tcp.Known || tcp.SinceData < now.Sub(loss.At)+arrivalTolerance
+	arrived := !tcp.Known || hasArrivedSince(loss, tcp, now)
 	return arrived && a.LastHeard().After(loss.Evidence.LastHeard)
 }

@@ -17,7 +17,7 @@ type ServerID = failover.ServerID
 type Replacement struct {
 	// Fixed before the first Due.
 	Old, New    ServerID
-	Cause       connection.Cause // why the old connection is stale
+	Loss        *connection.Loss // why the old connection is stale
 	SilentSince time.Time        // when data last arrived on the old connection
 	Answered    time.Time        // when the server answered on the new one
 	MaxPause    time.Duration    // how long to wait for a paused server while another one answers
@@ -30,7 +30,7 @@ type Replacement struct {
 func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence) bool {
 	d := &r.decision
 	d.Old, d.New, d.SilentSince, d.Answered, d.MaxPause = r.Old, r.New, r.SilentSince, r.Answered, r.MaxPause
-	d.Acknowledged = r.Cause == connection.CauseFrozen || r.Cause == connection.CauseNotReading
+	d.Acknowledged = MayBePaused(r.Loss, tcp)
 	return d.Due(now, failover.TCP{
 		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,
 		Backoff: tcp.Backoff, Probes: tcp.Probes, SinceAck: tcp.SinceAck, RTT: tcp.RTT,

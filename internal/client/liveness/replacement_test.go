@@ -53,6 +53,8 @@ func TestReplacement(t *testing.T) {
 			func(time.Duration) connection.TCPEvidence { return lost }, 0},
 		{"another server, old one paused", b, connection.CauseFrozen, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return acked }, 5 * time.Second},
+		{"another server, old one has acknowledged late PINGs", b, connection.CauseStale, 2 * time.Second,
+			func(time.Duration) connection.TCPEvidence { return acked }, 5 * time.Second},
 		{"another server, old one reads nothing", b, connection.CauseNotReading, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return acked }, 5 * time.Second},
 		{"another server, old one paused, then its host gone", b, connection.CauseFrozen, 2 * time.Second,
@@ -66,7 +68,7 @@ func TestReplacement(t *testing.T) {
 			func(time.Duration) connection.TCPEvidence { return connection.TCPEvidence{} }, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			r := Replacement{Old: a, New: tc.new, Cause: tc.cause, SilentSince: start.Add(-tc.silent), Answered: start, MaxPause: 5 * time.Second}
+			r := Replacement{Old: a, New: tc.new, Loss: &connection.Loss{Cause: tc.cause}, SilentSince: start.Add(-tc.silent), Answered: start, MaxPause: 5 * time.Second}
 			since := time.Duration(0)
 			for !r.Due(start.Add(since), tc.tcp(since)) {
 				if since += 20 * time.Millisecond; since > time.Minute {
