@@ -72,8 +72,8 @@ func (v consumerView) mayReachJetStream() bool {
 	return err == nil || isDeniedInfo(v.JS.Conn().LastError())
 }
 
-// isDeniedInfo reports whether the server has denied a request for an info. That request times out,
-// which shows nothing about the cluster.
+// isDeniedInfo reports whether the server has denied the request for the account's info. That
+// request times out, which shows nothing about the cluster. Only its subject ends with INFO.
 func isDeniedInfo(err error) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), ".INFO")
+	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), `.INFO"`)
 }

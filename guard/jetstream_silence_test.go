@@ -1,6 +1,7 @@
 package guard_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -23,8 +24,11 @@ type fakeJetStream struct {
 	pull          nats.MsgHandler // nil means no responders
 }
 
-// denied is a value of account: the user may not send that request.
-const denied = "denied"
+// These values of account make the server deny a request.
+const (
+	deniesAccount = "deny api.INFO"
+	deniesStream  = "deny api.STREAM.INFO.S"
+)
 
 func ignore(*nats.Msg) {}
 
@@ -32,14 +36,17 @@ func ignore(*nats.Msg) {}
 func (f fakeJetStream) consume(t *testing.T, n int, handler jetstream.MessageHandler) *record {
 	t.Cleanup(func() { time.Sleep(5 * time.Second) }) // nothing waits for nats.go's calls of the error handlers
 	var cfg natstest.Config
-	if f.account == denied {
-		limits := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"api.INFO"}}}
+	denied, hasDenial := strings.CutPrefix(f.account, "deny ")
+	if hasDenial {
+		f.account = ""
+		limits := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{denied}}}
 		cfg.Server = func(o *server.Options) {
 			o.NoAuthUser = "app"
 			o.Users = []*server.User{{Username: "app", Permissions: limits}}
 		}
 	}
 	nc, r := connectInMemory(t, natstest.Start(t, cfg), guard.Config{})
+	testenv.Must(t, nc.Publish("api.STREAM.INFO.S", nil)) // for deniesStream
 	subscribe := testenv.MustGet[*nats.Subscription](t)
 	answer := func(subject, data string) *nats.Subscription {
 		return subscribe(nc.Subscribe(subject, func(m *nats.Msg) {
@@ -72,13 +79,14 @@ func TestSilentConsumers(t *testing.T) {
 		fakeJetStream
 		closes int
 	}{
-		"requests are lost":      {fakeJetStream{healthyInfo, "{}", ignore}, 1},
-		"the server is cut off":  {fakeJetStream{"", "", nil}, 1},
-		"no leader":              {fakeJetStream{"", "{}", ignore}, 0},
-		"no permission to check": {fakeJetStream{"", denied, ignore}, 0},
-		"a replica answers":      {fakeJetStream{`{"name":"c","cluster":{"name":"east"}}`, "{}", ignore}, 0},
-		"deleted":                {fakeJetStream{`{"error":{"code":404,"err_code":10014}}`, "", nil}, 0},
-		"too many requests":      {fakeJetStream{`{"name":"c","config":{"max_waiting":2},"num_waiting":2}`, "{}", ignore}, 0},
+		"requests are lost":          {fakeJetStream{healthyInfo, "{}", ignore}, 1},
+		"the server is cut off":      {fakeJetStream{"", "", nil}, 1},
+		"no leader":                  {fakeJetStream{"", "{}", ignore}, 0},
+		"no permission to check":     {fakeJetStream{"", deniesAccount, ignore}, 0},
+		"another request was denied": {fakeJetStream{"", deniesStream, nil}, 1},
+		"a replica answers":          {fakeJetStream{`{"name":"c","cluster":{"name":"east"}}`, "{}", ignore}, 0},
+		"deleted":                    {fakeJetStream{`{"error":{"code":404,"err_code":10014}}`, "", nil}, 0},
+		"too many requests":          {fakeJetStream{`{"name":"c","config":{"max_waiting":2},"num_waiting":2}`, "{}", ignore}, 0},
 		"messages between the misses": {fakeJetStream{healthyInfo, "{}", func(m *nats.Msg) {
 			requests[m.Reply]++
 			if requests[m.Reply]%7 == 0 {
