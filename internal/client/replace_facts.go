@@ -38,14 +38,14 @@ func (v *supervisor) facts(now time.Time) lines.Facts {
 
 	cl.mayDoubt.Store(f.HasAlways || f.HasOnDoubt)
 	if hasUseForDoubt {
-		f.Lines[merge.Own].Doubt.Excuse(now, func() bool { return own.Busy.Load() || own.TCP().Unread > 0 })
+		f.Lines[merge.Own].Doubt.Excuse(now, func() bool { return own.Busy.Load() || liveness.IsReadable(own.nc) })
 	}
 	if isLeavingWithData && liveness.IsUploading(own.TCP()) {
 		f.IsBusy = true
 	}
 	if loss := v.staleLoss; loss != nil {
 		f.TCP = own.TCP()
-		waitsForReader := liveness.WaitsForReader(loss, f.TCP, own.Busy.Load(), now)
+		waitsForReader := liveness.IsReadable(own.nc) && loss.Cause != connection.CauseUnheard // the reader never waits for a write
 		f.IsRecovering = waitsForReader || liveness.IsRecovering(own.Activity, loss, f.TCP, now)
 	}
 	return f

@@ -133,9 +133,6 @@ func (c *conn) tcp() connection.TCPEvidence {
 	if c.down.reader.isRunning {
 		tcp.Unread--
 	}
-	if c.script.has(lostSegment) && c.down.isCut() {
-		tcp.Unread++
-	}
 	if c.server.has(cutDown) { // the acknowledgements are lost, too
 		tcp.Unacked, tcp.Backoff, tcp.SinceAck = len(c.waiting), c.down.backoff, tcp.SinceData
 	}
@@ -184,6 +181,6 @@ func (c *conn) isAlive(loss *connection.Loss) bool {
 
 func (c *conn) isRecovering(loss *connection.Loss) bool {
 	tcp := c.tcp()
-	waitsForReader := liveness.WaitsForReader(loss, tcp, c.isProgramSlow(), c.now())
+	waitsForReader := tcp.Unread > 0 && loss.Cause != connection.CauseUnheard // no segment overtakes another here
 	return c.isAlive(loss) || waitsForReader || liveness.HasUploadResumed(loss, tcp)
 }

@@ -123,7 +123,9 @@ func (w *world) isCountUncertain() bool {
 func (w *world) isSpareSilent() bool {
 	busy, h := w.subs[0], w.host
 	since := busy.merged.At(merge.Spare).ConfirmedAt
-	return !h.spare.hasMessages && w.now().Sub(since) < sec/2 && busy.readSince(h.own, since) > 0
+	// Without messages, the lines are in step after Overlap. The event can come later, and a flow can begin meanwhile.
+	wasFlowing := busy.readSince(h.own, since) > busy.readSince(h.own, since.Add(merge.Overlap))
+	return !h.spare.hasMessages && w.now().Sub(since) < sec/2 && wasFlowing
 }
 
 // readSince counts the messages of a main line.

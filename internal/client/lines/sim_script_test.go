@@ -48,12 +48,11 @@ const (
 	idleEnd      // the run continues until the host is at rest
 	noPausedWait // as behind a proxy
 
-	// Random scripts do not have these.
-	slowUpload  // after a cut, a large message is ahead of the PINGs
-	lostSegment // the last segment before a cut arrives, but the one before it does not
+	// Random scripts do not have this one.
+	slowUpload // after a cut, a large message is ahead of the PINGs
 )
 
-var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload lostSegment")
+var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload")
 
 func (s *script) has(o option) bool { return s.with&o != 0 }
 func (s *script) hasAlways() bool   { return s.host == redundant || s.host == guardSubscribe }

@@ -69,15 +69,6 @@ func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence
 	return hasNewData && loss.Cause != connection.CauseUnheard || HasUploadResumed(loss, tcp) || IsAlive(a, loss, tcp, now)
 }
 
-// WaitsForReader reports whether a stale connection has data that its reader will get. It is for a reader that never waits
-// for a write. isBusy is true while the program delays that reader.
-//
-// Unread data alone does not show that: it may wait for a lost segment, which a dead server never sends again.
-func WaitsForReader(loss *connection.Loss, tcp connection.TCPEvidence, isBusy bool, now time.Time) bool {
-	mayBeReadable := isBusy || hasArrivedSince(loss, tcp, now)
-	return tcp.Unread > 0 && mayBeReadable && loss.Cause != connection.CauseUnheard
-}
-
 // hasArrivedSince reports whether the kernel has received data since the loss. Data after a lost segment does not count.
 func hasArrivedSince(loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
 	return tcp.Known && tcp.SinceData < now.Sub(loss.At)+arrivalTolerance
@@ -85,9 +76,11 @@ func hasArrivedSince(loss *connection.Loss, tcp connection.TCPEvidence, now time
 
 // HasUploadResumed reports whether an upload has made progress since the loss, and continues.
 func HasUploadResumed(loss *connection.Loss, tcp connection.TCPEvidence) bool {
-	// The kernel of a paused server acknowledges a steady flow, too. Only a backlog shows that the link is the limit.
-	mayOnlyBuffer := MayBePaused(loss, loss.TCP) && tcp.Unsent == 0
-	return tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !mayOnlyBuffer
+	// A steady flow is also acknowledged if the server is paused, or if its data waits for a lost segment. Only a backlog then
+	// shows that the link is the limit.
+	wasAcknowledging := MayBePaused(loss, loss.TCP) || loss.Cause == connection.CauseStalled
+	isSteadyFlow := wasAcknowledging && tcp.Unsent == 0
+	return tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !isSteadyFlow
 }
 
 // maxAckGap is how long an upload may get no acknowledgement, and still make progress. On a narrow link, TCP needs over a

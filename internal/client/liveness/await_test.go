@@ -66,6 +66,10 @@ func TestUploadKeepsTheConnection(t *testing.T) {
 	if IsRecovering(NewActivity(now), loss, steady, now) {
 		t.Error("a steady flow keeps a paused server")
 	}
+	loss.Cause = connection.CauseStalled
+	if IsRecovering(NewActivity(now), loss, steady, now) {
+		t.Error("a steady flow keeps a connection that receives nothing")
+	}
 }
 
 // Without TCP_INFO, data that was in the socket at the loss is no sign of life, however late it is read.

@@ -13,3 +13,6 @@ func readTCPInfo(net.Conn, int64, int64) (tcp connection.TCPEvidence, window int
 
 // HasPeerClosed returns false: it is implemented only for Linux.
 func HasPeerClosed(net.Conn) bool { return false }
+
+// IsReadable returns false. Only on Linux does it ask the kernel.
+func IsReadable(net.Conn) bool { return false }
