@@ -59,6 +59,8 @@ var cases = []struct {
 		[]fault{{3 * sec, isolate, own, 4373 * ms}, {8626 * ms, lameDuck, own, 6 * sec}}}, ""},
 	{"backlog before the first copy", script{121, subscriber, ms, ms, "b", twoServers,
 		[]fault{{3 * sec, isolate, own, 3381 * ms}, {7262 * ms, lameDuck, own, 3 * sec}}}, ""},
+	{"backlog without a later copy", script{17690, redundant, ms, 50 * ms, "b", quietSub | twoServers,
+		[]fault{{3639 * ms, stallRoute, own, 11212 * ms}, {15100 * ms, pauseEndsRoutes, own, 3026 * ms}}}, ""},
 	{"backlog before the guard dials again", script{419, guardSubscribe, ms, 10 * ms, "ac", twoServers,
 		[]fault{{3 * sec, isolate, spare, 3388 * ms}, {6404 * ms, lameDuck, own, 3 * sec}}}, ""},
 	{"move avoids a silent server", script{1, redundant, ms, ms, "a", 0,

@@ -18,6 +18,7 @@ type conn struct {
 	up, down pipe
 	subjects subjects // as the server has them
 
+	openedAt      time.Duration
 	hasMessages   bool
 	heard         time.Time
 	pings         liveness.Pings
@@ -34,7 +35,7 @@ type conn struct {
 }
 
 func (s *server) accept() *conn {
-	c := &conn{world: s.world, server: s, info: s.info(), heard: s.now()}
+	c := &conn{world: s.world, server: s, info: s.info(), openedAt: s.elapsed, heard: s.now()}
 	c.up = pipe{clock: &s.clock, delay: s.between(s.script.link/2, s.script.link), arrivedAt: s.elapsed}
 	c.down = c.up
 	if s.script.has(slowUpload) {

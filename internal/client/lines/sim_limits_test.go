@@ -22,6 +22,16 @@ func wasInFlightAtPromotion(a arrival, old *conn) bool {
 	return !old.isOpen() && a.onSecond.conn == nil && (a.readAt.Sub(epoch)-old.closedAt).Abs() < merge.Overlap
 }
 
+// isHiddenBacklog: "A backlog is recognised only by a later copy." The message is from an earlier second line, which has become
+// the main line. It has then reached the next second line from a stalled route, and no later copy has followed.
+func isHiddenBacklog(a arrival, old *conn) bool {
+	hasLaterCopy := slices.ContainsFunc(a.sub.messages, func(m *message) bool {
+		return m.at > a.at && m.onMain.conn == old && m.onSecond.conn == a.conn
+	})
+	isOlderThanLine := a.at < a.conn.openedAt-merge.Overlap
+	return !old.isOpen() && a.onMain.conn == nil && isOlderThanLine && !hasLaterCopy
+}
+
 // isRouteJustBack: a merge does not know the publishers. So it needs some time to notice that a route is back, and that the
 // held messages are older than delivered ones. A doubt or a move in that time delivers them.
 func (w *world) isRouteJustBack(m *message) bool {
