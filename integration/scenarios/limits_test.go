@@ -5,6 +5,7 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,7 +30,7 @@ func TestLargeLimits(t *testing.T) {
 			"DropRepeats(1<<24, max)": subscriber.DropRepeats(1<<24, math.MaxInt64),
 			"Block(max)":              subscriber.Block(math.MaxInt64),
 		} {
-			sub, err := s.Subscribe("n", o)
+			sub, err := s.Subscribe("n", o, subscriber.Queue(strings.ReplaceAll(name, " ", ""))) // so that the server gets the maximum
 			testenv.Must(t, err)
 			testenv.Must(t, s.Flush(withTimeout(t)))
 			for range 3 {

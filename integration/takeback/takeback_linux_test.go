@@ -51,7 +51,7 @@ func TestPowerLoss(t *testing.T) {
 			t.Error("no message was taken back")
 		}
 		if kind == guardedTLS && !strings.Contains(o.Events, "none taken back: ") {
-			t.Error("no event says why no message was taken back")
+			t.Error("no event has the reason for not taking messages back")
 		}
 		if kind == resending && o.lost > 0 {
 			t.Error("messages are lost despite ResendUnacknowledged")
@@ -107,7 +107,7 @@ func TestOrderAfterLeaving(t *testing.T) {
 		s.heal()
 		s.publishFor(4 * time.Second) // a socket that was only closed sends again about 3.3 s and 6.6 s after the cut began
 		if o := s.finish(); kind == behindProxy && !strings.Contains(o.Events, "none taken back: the proxy") {
-			t.Error("no event says why no message was taken back")
+			t.Error("no event has the reason for not taking messages back")
 		}
 	})
 }

@@ -119,10 +119,23 @@ func (s *subscription) length() int {
 	return n
 }
 
+// serverMax returns the number of messages after which the server must end s. The server counts from the SUB on its
+// connection. With 0, the client ends s itself.
+//
+// If two publishers reach such a maximum at once, nats-server can count the end twice. The other servers then forget another
+// subscription to the same subject, which silently receives nothing from them. So only a member of a queue group gives the
+// server its maximum: its further messages would be lost to the group.
+func (s *subscription) serverMax() int64 {
+	remaining := s.max - s.deliveredBefore
+	if s.queue == "" || s.countsDiffer || remaining > wire.MaxUnsub {
+		return 0
+	}
+	return max(remaining, 0)
+}
+
 // appendSubs appends the operations that make subscriptions, which it sorts: a SUB for each, the oldest first, except that long
-// ones come last. If a subscription ends after a number of messages, an UNSUB with the remaining number follows, since
-// the server counts from the SUB. A SUB whose length is limit or more is left out; 0 means no limit. pings is the
-// number of PINGs among the operations.
+// ones come last. An UNSUB follows if there is a serverMax. A SUB whose length is limit or more is left out; 0 means no
+// limit. pings is the number of PINGs among the operations.
 func appendSubs(dst []byte, subs []*subscription, limit int) (ops []byte, pings int) {
 	slices.SortFunc(subs, func(a, b *subscription) int {
 		if a, b := a.length(), b.length(); max(a, b) >= longSub && a != b {
@@ -132,15 +145,14 @@ func appendSubs(dst []byte, subs []*subscription, limit int) (ops []byte, pings 
 	})
 	for _, s := range subs {
 		s.deliveredBefore = s.delivered.Load()
-		remaining := s.max - s.deliveredBefore
-		if s.unsubSent || s.max > 0 && remaining <= 0 {
+		if s.unsubSent || s.max > 0 && s.deliveredBefore >= s.max {
 			continue
 		}
 		if limit > 0 && s.length() >= limit {
 			continue
 		}
 		dst = wire.AppendSub(dst, s.subject, s.queue, s.sid)
-		if remaining > 0 && remaining <= wire.MaxUnsub && !s.countsDiffer { // the server cannot count more
+		if remaining := s.serverMax(); remaining > 0 {
 			dst = wire.AppendUnsub(dst, s.sid, remaining)
 		}
 		if s.length() >= longSub {

@@ -72,8 +72,7 @@ func (rx *receiver) Unsubscribe(sid string, max int64) error {
 	}
 	s.max = max
 	s.limited.Store(true)
-	// The server counts from the SUB on this connection. If it cannot count, the client ends the subscription itself.
-	if remaining := max - s.deliveredBefore; remaining <= wire.MaxUnsub && !s.countsDiffer {
+	if remaining := s.serverMax(); remaining > 0 {
 		rx.enqueueControl(func(dst []byte) []byte { return wire.AppendUnsub(dst, sid, remaining) })
 	}
 	return nil
@@ -140,7 +139,7 @@ func (rx *receiver) endIfDelivered(s *subscription, delivered int64) {
 	defer rx.mu.Unlock()
 	if delivered >= s.max && rx.subs.bySID[s.sid] == s {
 		rx.dropSubscription(s)
-		if s.countsDiffer || s.max-s.deliveredBefore > wire.MaxUnsub { // the server does not end it: see Unsubscribe
+		if s.serverMax() == 0 {
 			rx.sendUnsub(s)
 		}
 	}

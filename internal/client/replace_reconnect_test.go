@@ -186,7 +186,7 @@ func TestSubscribeDuringTheLogin(t *testing.T) {
 func TestUnsubscribeAfterMaxIsRestoredWithTheRest(t *testing.T) {
 	bubble(t, Config{}, func(r *rig) {
 		got := 0
-		sid, err := r.client.Subscribe("s", "", func(*wire.Op) { got++ })
+		sid, err := r.client.Subscribe("s", "workers", func(*wire.Op) { got++ })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -199,7 +199,7 @@ func TestUnsubscribeAfterMaxIsRestoredWithTheRest(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		r.publish("3", "4", "5", "6")
 		r.flush()
-		if told := r.peer.conn(1).told()[:3]; !slices.Equal(told, []string{"CONNECT", "SUB s 1", "UNSUB 1 3"}) {
+		if told := r.peer.conn(1).told()[:3]; !slices.Equal(told, []string{"CONNECT", "SUB s workers 1", "UNSUB 1 3"}) {
 			t.Errorf("told %q", told)
 		}
 		if n := r.client.Stats().Unknown; got != 5 || n != 1 {
@@ -212,7 +212,7 @@ func TestUnsubscribeAfterMaxIsRestoredWithTheRest(t *testing.T) {
 // only the remaining number.
 func TestUnsubscribeAfterMaxCountsFromTheSubscribe(t *testing.T) {
 	bubble(t, Config{}, func(r *rig) {
-		sid, err := r.client.Subscribe("s", "", func(*wire.Op) {})
+		sid, err := r.client.Subscribe("s", "workers", func(*wire.Op) {})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,6 +227,32 @@ func TestUnsubscribeAfterMaxCountsFromTheSubscribe(t *testing.T) {
 		}
 		if told := r.peer.conn(1).told(); told[len(told)-1] != "UNSUB 1 3" {
 			t.Errorf("told %q, want that the subscription ends after the third message since its SUB", told)
+		}
+	})
+}
+
+// The server gets no maximum outside of a queue group: see serverMax.
+func TestClientCountsToTheMaximum(t *testing.T) {
+	bubble(t, Config{}, func(r *rig) {
+		got := 0
+		sid, err := r.client.Subscribe("s", "", func(*wire.Op) { got++ })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.client.Unsubscribe(sid, 3); err != nil {
+			t.Fatal(err)
+		}
+		r.publish("1")
+		r.flush()
+		r.peer.conn(0).nc.Close()
+		time.Sleep(10 * time.Second)
+		r.publish("2", "3", "4")
+		r.flush()
+		r.flush() // the UNSUB follows the last message
+		ops := slices.Concat(r.peer.conn(0).told(), r.peer.conn(1).told())
+		ops = slices.DeleteFunc(ops, func(op string) bool { return op == "PUB s" })
+		if want := []string{"CONNECT", "SUB s 1", "CONNECT", "SUB s 1", "UNSUB 1 0"}; got != 3 || !slices.Equal(ops, want) {
+			t.Errorf("%d messages and %q, want 3 and %q", got, ops, want)
 		}
 	})
 }
