@@ -54,7 +54,7 @@ type tally struct {
 	took       []time.Duration // for each call
 	failed     int
 	copies     int // further executions of calls
-	lateCopies int // the copies that were sent after the service's first answer was due
+	lateCopies int // the copies that were sent when the service's first answer was due, or later
 }
 
 // way turns an attempt into a call.
@@ -76,7 +76,7 @@ func (s setting) play(timeout time.Duration, wrap way) tally {
 			if isCopy {
 				result.copies++
 			}
-			if isCopy && time.Since(backAt) > s.work {
+			if isCopy && time.Since(backAt) >= s.work { // an answer pays for copies at the same instant
 				result.lateCopies++
 			}
 			isCopy = true
