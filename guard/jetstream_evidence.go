@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -68,12 +67,12 @@ func (v consumerView) isExplainedByServer() bool {
 func (v consumerView) mayReachJetStream() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), consumerInfoTimeout)
 	defer cancel()
+	nc := v.JS.Conn()
+	before := nc.LastError()
 	_, err := v.JS.AccountInfo(ctx)
-	return err == nil || isDeniedInfo(v.JS.Conn().LastError())
-}
-
-// isDeniedInfo reports whether the server has denied the request for the account's info. That
-// request times out, which shows nothing about the cluster. Only its subject ends with INFO.
-func isDeniedInfo(err error) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), `.INFO"`)
+	// A denied request times out, which shows nothing about the cluster. nats.go keeps only its
+	// latest error, so each denial during the request counts.
+	latest := nc.LastError()
+	mayBeDenied := errors.Is(latest, nats.ErrPermissionViolation) && latest != before
+	return err == nil || mayBeDenied
 }
