@@ -71,7 +71,8 @@ func Redundant() Option { return Option{func(o *options) { o.isRedundant = true 
 
 // MaxMessages ends the subscription after n messages. n must be at least 1. Dropped messages count, too.
 //
-// The server sends messages for one more round trip, and the client discards them. Only with Queue does the server count.
+// Only with Queue does the server count. Otherwise the client unsubscribes when it has read the last message, and
+// discards those that the server has sent until then.
 func MaxMessages(n int64) Option { return Option{func(o *options) { o.maxMessages = n }} }
 
 // MaxPending limits the queue of this subscription, in messages and in bytes. It replaces Config.MaxPending and

@@ -17,7 +17,7 @@ type readBatch struct {
 func (s *Subscription) receive(op *wire.Op) {
 	in := &s.readBatch
 	if in.received >= s.opts.maxMessages {
-		return // it was in flight when the broker received the UNSUB with the maximum
+		return // it was in flight when the broker received the UNSUB
 	}
 	in.received++
 	if len(in.blocks) == 0 {
@@ -59,6 +59,9 @@ func (s *Subscription) queueRead() {
 	in.ranges, in.blocks = emptied(in.ranges), emptied(in.blocks)
 	if in.received >= s.opts.maxMessages {
 		s.endWith(nil, true)
+		if s.replay == nil { // the last message may have arrived before the client knew the maximum
+			_ = s.subscriber.client.Unsubscribe(s.sid, 0) // an error means that the client is closed
+		}
 	}
 }
 
