@@ -24,12 +24,15 @@ func wasInFlightAtPromotion(a arrival, old *conn) bool {
 
 // isHiddenBacklog: "A backlog is recognised only by a later copy." The message is from an earlier second line, which has become
 // the main line. It has then reached the next second line from a stalled route, and no later copy has followed.
-func isHiddenBacklog(a arrival, old *conn) bool {
+// Copies from the first 500 ms of a line are not recorded.
+func (w *world) isHiddenBacklog(a arrival, old *conn) bool {
 	hasLaterCopy := slices.ContainsFunc(a.sub.messages, func(m *message) bool {
 		return m.at > a.at && m.onMain.conn == old && m.onSecond.conn == a.conn
 	})
 	isOlderThanLine := a.at < a.conn.openedAt-merge.Overlap
-	return !old.isOpen() && a.onMain.conn == nil && isOlderThanLine && !hasLaterCopy
+	wasStalled := w.during(a.message, func(i *incident) bool { return i.is(stallRoute) })
+	isRepeat := a.deliveries > 1 && !old.isOpen() && a.onMain.conn == nil
+	return isRepeat && wasStalled && isOlderThanLine && !hasLaterCopy
 }
 
 // isRouteJustBack: a merge does not know the publishers. So it needs some time to notice that a route is back, and that the

@@ -36,6 +36,11 @@ func TestUnreadDataKeepsTheConnection(t *testing.T) {
 	if !IsRecovering(socket.Activity, loss, tcp, time.Now()) {
 		t.Error("the connection is closed, although data has arrived")
 	}
+	testenv.Eventually(t, "readable data", func() bool { return IsReadable(client) })
+	testenv.MustGet[int](t)(client.Read(make([]byte, 16)))
+	if IsReadable(client) {
+		t.Error("an empty socket is readable")
+	}
 }
 
 // After a cut, the PING waits behind an upload, so nothing arrives.

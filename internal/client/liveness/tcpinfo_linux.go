@@ -75,8 +75,8 @@ func HasPeerClosed(nc net.Conn) bool {
 	return err == nil && (info.State == unix.BPF_TCP_CLOSE_WAIT || info.State == unix.BPF_TCP_CLOSE)
 }
 
-// IsReadable reports whether a read would return data. TCPEvidence.Unread does not show that: it includes data that waits for a
-// lost segment, which a dead server never sends again.
+// IsReadable reports whether a read of the socket would return data. TCPEvidence.Unread does not show that: it includes data
+// that waits for a lost segment, which a dead server never sends again.
 func IsReadable(nc net.Conn) bool {
 	var n int
 	err := control(nc, func(fd int) (err error) {
