@@ -35,7 +35,7 @@ type Config struct {
 	//
 	// A TCP proxy also acknowledges data for a dead server. So the guard does not wait if it has
 	// evidence of a proxy. It cannot detect a proxy on another machine that is close to the
-	// servers, such as a load balancer: set -1 there.
+	// servers, such as a load balancer. Set -1 there if servers crash more often than they hang.
 	PausedWait time.Duration
 
 	// ResendUnacknowledged saves the last one or two messages before a power loss, and can cause

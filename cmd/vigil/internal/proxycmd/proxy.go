@@ -72,7 +72,7 @@ has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
 	flags.Var(cli.List(&f.expect), "expect", "connection `names` of the programs that must be connected, separated by commas; for the alert ProgramMissing")
-	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
+	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; consider 0 behind a load balancer")
 	flags.BoolVar(&f.shuffle, "shuffle", false, "spread the clients over the servers, in place of trying them in the given order")
 	flags.BoolVar(&f.check, "check", false, "only connect to the servers, with TLS but without a login; exit with 0 if one can be used, else 1")
 	cli.AddVariables(cmd, variablePrefix) // after all flags
