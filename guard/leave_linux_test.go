@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
@@ -114,13 +116,17 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	testenv.Await(t, "the end of Close", closed)
 }
 
-// The held messages do not fit into the socket. Close returns all the same, and the server gets them when it continues.
+// The held messages do not fit into the socket. Close returns all the same. The server gets them when it continues, even
+// after a second silence.
 func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 	t.Parallel()
 	url, paused := startPausingServer(t, nil)
 	// While a server refuses the login, the guard keeps the stale connection, however long the publishing takes.
 	refusing := natsserver.Start(t, server.Options{Authorization: "secret"})
-	nc, r := connectQuick(t, url+","+refusing.ClientURL(), nats.DontRandomize(), nats.FlusherTimeout(time.Hour), nats.ReconnectBufSize(64<<20))
+	silences := &silenceCounter{Method: quick}
+	cfg := guard.Config{Heartbeat: silences, PausedWait: patience}
+	nc, r := connectWith(t, url+","+refusing.ClientURL(), cfg, nats.DontRandomize(), nats.FlusherTimeout(time.Hour), nats.ReconnectBufSize(64<<20))
+	r.await(connection.EventConnected, 1)
 	c := testenv.Await(t, "the login", paused)
 	defer c.Close()
 	r.awaitNow(connection.EventLost)
@@ -140,7 +146,31 @@ func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 		t.Errorf("the event does not count %d messages: %v", published, e)
 	}
 	fmt.Fprint(c, "PONG\r\n")
+	testenv.Eventually(t, "the second silence", func() bool { return silences.count.Load() >= 2 })
 	expectPublished(t, c, published)
+}
+
+// silenceCounter counts how often its detectors find the server dead. After Close, no event shows that.
+type silenceCounter struct {
+	heartbeat.Method
+	count atomic.Int32
+}
+
+func (s *silenceCounter) Detector(now time.Time) heartbeat.Detector {
+	return countingDetector{s.Method.Detector(now), &s.count}
+}
+
+type countingDetector struct {
+	heartbeat.Detector
+	count *atomic.Int32
+}
+
+func (d countingDetector) Step(now time.Time) heartbeat.Action {
+	action := d.Detector.Step(now)
+	if d.State() == heartbeat.StateDead {
+		d.count.Add(1)
+	}
+	return action
 }
 
 // TLS waits 5 s to write its last alert to a full socket. The guard's own wait must not come on top of that.

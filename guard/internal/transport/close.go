@@ -37,8 +37,12 @@ func (c *Conn) hasRecovered() bool {
 	return loss != nil && !c.HasEnded() && liveness.IsAlive(c.Activity, loss, c.TCP(), time.Now())
 }
 
-func (c *Conn) finishClose() {
+func (c *Conn) endByClose() {
 	c.End(&connection.Loss{Cause: connection.CauseUnknown, Err: ErrClosedByNATS})
+}
+
+func (c *Conn) finishClose() {
+	c.endByClose()
 	c.keepUnflushed() // after End, which ends a write that holds the lock of the held data
 	c.host.OnClose(c)
 	c.end.allowReport()
@@ -68,11 +72,12 @@ func (c *Conn) sendHeldBeforeClose() {
 	if loss := c.StaleLoss(); loss != nil && !liveness.MayBePaused(loss, loss.TCP) {
 		timeout = min(timeout, maxHold)
 	}
-	deadline := time.Now().Add(timeout)
+	c.end.isLeftToClose.Store(true)
+	limit := time.AfterFunc(timeout, c.endByClose) // the end of the socket ends a blocked write
+	defer limit.Stop()
 	// This is a loop, because a late startHolding can interrupt the write.
-	for c.out.isHolding() && !c.HasEnded() && time.Now().Before(deadline) {
-		_ = c.Conn.SetWriteDeadline(deadline) // for a release that is in progress
-		c.release(deadline)
+	for c.out.isHolding() && !c.HasEnded() {
+		c.release()
 	}
 }
 

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -25,6 +26,9 @@ type Ending struct {
 // endState is the state of End.
 type endState struct {
 	once sync.Once
+	// isLeftToClose is set when Close begins to send the held data. Close has its own time limit,
+	// and an end by the watcher would discard the rest of that data.
+	isLeftToClose atomic.Bool
 
 	// Fixed after construction.
 	done        chan struct{}

@@ -98,7 +98,7 @@ func (c *Conn) startHolding() {
 // must then write to the socket.
 func (c *Conn) hold(b []byte, written int) (isHeld bool) {
 	if c.StaleLoss() == nil { // older data must leave first
-		c.release(time.Time{})
+		c.release()
 	}
 	h := &c.out.held
 	h.mu.Lock()
@@ -113,14 +113,14 @@ func (c *Conn) hold(b []byte, written int) (isHeld bool) {
 // release writes the held data to the socket. If that succeeds, later writes are no longer held. If
 // the transport becomes stale again meanwhile, a deadline ends the write, and the rest of the data
 // stays held.
-func (c *Conn) release(deadline time.Time) {
+func (c *Conn) release() {
 	h := &c.out.held
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !c.out.isHolding() {
 		return
 	}
-	_ = c.Conn.SetWriteDeadline(deadline)
+	_ = c.Conn.SetWriteDeadline(time.Time{})
 	n, err := c.writeSocket(h.data)
 	h.dropSentLocked(n)
 	if err != nil {

@@ -74,7 +74,7 @@ func (c *Conn) MarkAlive() {
 	s := c.stale.Swap(nil)
 	close(s.aliveAgain)
 	// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
-	go c.release(time.Time{})
+	go c.release()
 }
 
 // awaitEndOfStale waits until the transport is alive again or has ended. It returns false after
@@ -110,7 +110,7 @@ func (r *recovery) poll(tcp connection.TCPEvidence) {
 		// and is held.
 		r.holds = false
 		// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
-		go c.release(time.Time{})
+		go c.release()
 	}
 	if r.holds {
 		c.startHolding() // again, because nats.go may have replaced the deadline

@@ -50,7 +50,7 @@ func (c *Conn) IsWatched() bool { return c.detection.watcher.Load() != nil }
 func (c *Conn) runWatcher(w *liveness.Watcher) {
 	for {
 		loss := w.Run(c.Done())
-		if loss == nil {
+		if loss == nil || c.end.isLeftToClose.Load() {
 			return
 		}
 		// Waiting for a recovery is only useful if the server may have messages for c.
