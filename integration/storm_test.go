@@ -72,7 +72,7 @@ func TestManyClientsComeBack(t *testing.T) {
 			}
 
 			// Each client has its subscription exactly once.
-			feed := startFeed(t, h, publisher.Config{}, "numbers", 1, 0)
+			feed := startFeed(t, h, publisher.Config{Heartbeat: stormBeat}, "numbers", 1, 0)
 			got.await(t, 0)
 			feed.finish(t)
 			testenv.Eventually(t, "every client has the first number", func() (met bool) {
