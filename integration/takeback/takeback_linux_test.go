@@ -78,13 +78,30 @@ func TestLossAtFiveMessagesASecond(t *testing.T) {
 // answer, so the machine must be quiet.
 func TestShortCutCostsNothing(t *testing.T) {
 	testenv.NeedLong(t)
-	forEach(t, []clientKind{guarded, guardedTLS, ownDialer, ownClient, ownClientTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
-		s.publishFor(400 * time.Millisecond) // the silence counts from the last PONG, which is that of the login
+	checkShortCut(t, 400*time.Millisecond, guarded, guardedTLS, ownDialer, ownClient, ownClientTLS, behindProxy)
+}
+
+// The connection becomes stale during the cut, because much of its silence is from before the cut. Only TCP_INFO shows
+// that, and ownDialer hides it.
+func TestShortCutJustBeforeAPing(t *testing.T) {
+	testenv.NeedLong(t)
+	checkShortCut(t, 750*time.Millisecond, guarded, guardedTLS, ownClient, ownClientTLS, behindProxy)
+}
+
+func checkShortCut(t *testing.T, afterLogin time.Duration, kinds ...clientKind) {
+	forEach(t, kinds, func(t *testing.T, _ clientKind, s *scene) {
+		s.publishFor(afterLogin) // the silence counts from the last PONG, which is that of the login
 		s.cut(fault.Both)
-		s.publishFor(1150 * time.Millisecond) // TCP tries again after about 1 s, and then after 2 s
-		s.heal()
-		healedAt := time.Now()
-		s.publishFor(3 * time.Second)
+		// TCP tries again after about 1 s, and then after 2 s. A timer ends the cut, because Publish can wait meanwhile.
+		var healedAt time.Time
+		healed := make(chan error, 1)
+		time.AfterFunc(1150*time.Millisecond, func() {
+			err := s.first.Host.Heal()
+			healedAt = time.Now()
+			healed <- err
+		})
+		s.publishFor(4 * time.Second)
+		testenv.Must(t, <-healed)
 		o := s.finish()
 		if o.lost > 0 || s.hasMoved() {
 			t.Fatalf("the client has left its server, or lost messages; the cut was over at %s", healedAt.Format("15:04:05.000"))

@@ -173,7 +173,7 @@ func (m *Machine) endOwn() {
 func (m *Machine) endStale() {
 	if m.facts.Lines[merge.Own].Server.Cluster != "" {
 		// Another server will answer soon, and must not wait for the recheck.
-		m.beginRecheck()
+		m.beginRecheckOrWake()
 	}
 	m.updateReplacement()
 	r := m.own.replacement

@@ -18,6 +18,27 @@ func RecheckWait(rtt time.Duration) time.Duration { return 50*time.Millisecond +
 // But on a busy machine all servers answer late, and the old one may still be the first.
 const maxLateAnswer = 500 * time.Millisecond
 
+// shortCut is the length up to which a cut should cost a publisher nothing. The rest of the 2 s in
+// which a dead server must be replaced is for the recheck and the login.
+const shortCut = 1500 * time.Millisecond
+
+// recheckTime returns when to dial the server of a line that is stale with loss.
+//
+// A publisher receives nothing but PONGs, so almost half of its silence can be from before the cut.
+// The acknowledgements of its messages show when the cut has really begun.
+func recheckTime(loss *connection.Loss) time.Time {
+	isCut := loss.Cause == connection.CauseHostGone || loss.Cause == connection.CauseUnheard
+	if !isCut || !loss.TCP.Known || loss.Evidence.Probes == 0 {
+		return loss.At
+	}
+	// A faster heartbeat must keep its bound. The silence is longer than that after an upload, but
+	// the probes take about half of it.
+	probing := loss.At.Sub(loss.Evidence.FirstProbe)
+	bound := min(loss.Evidence.Silence, 2*probing)
+	lastAck := loss.At.Add(-loss.TCP.SinceAck)
+	return lastAck.Add(min(shortCut, bound))
+}
+
 // recheck finds out whether the server of a stale line is still away, before the host leaves it.
 //
 // The line itself does not show that a cut is over: TCP doubles its wait after each failed attempt,
@@ -39,13 +60,20 @@ func (m *Machine) recordRechecked(e Event) {
 	}
 }
 
-// beginRecheck dials the old server, once for each loss.
-func (m *Machine) beginRecheck() {
+// beginRecheckOrWake dials the old server, once for each loss. It reports whether it is still too
+// early for that.
+func (m *Machine) beginRecheckOrWake() (isEarly bool) {
 	c := &m.own.recheck
-	if c.deadline.IsZero() && m.needsRecheck() && m.facts.RecheckWait > 0 {
-		c.deadline = m.now.Add(m.facts.RecheckWait)
-		m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline.Add(maxLateAnswer)})
+	if !c.deadline.IsZero() || !m.needsRecheck() || m.facts.RecheckWait == 0 {
+		return false
 	}
+	if at := recheckTime(m.outage.loss); m.now.Before(at) {
+		m.wakeAt(at)
+		return true
+	}
+	c.deadline = m.now.Add(m.facts.RecheckWait)
+	m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline.Add(maxLateAnswer)})
+	return false
 }
 
 // recheckOrWake is called when the stale line could be closed. It begins the recheck if one is
@@ -57,7 +85,10 @@ func (m *Machine) recheckOrWake() bool {
 			return false
 		}
 	}
-	m.beginRecheck()
+	isEarly := m.beginRecheckOrWake()
+	if isEarly {
+		return true
+	}
 	deadline := m.own.recheck.deadline
 	return !deadline.IsZero() && !m.dueOrWake(deadline)
 }

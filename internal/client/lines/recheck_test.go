@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
@@ -47,5 +48,34 @@ func checkLateRecheck(t *testing.T, cause connection.Cause) {
 	step(Event{Kind: Found, Server: other})
 	if index(CloseOwn) >= 0 {
 		t.Error("the line to a server that answers was closed")
+	}
+}
+
+func TestRecheckTime(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tt := range []struct {
+		name                       string
+		cause                      connection.Cause
+		silence, probing, sinceAck time.Duration
+		want                       time.Duration // after the loss
+	}{
+		{"idle", connection.CauseHostGone, 1800 * ms, 900 * ms, 1800 * ms, 0},
+		{"publisher", connection.CauseHostGone, 1800 * ms, 900 * ms, 1000 * ms, 500 * ms},
+		{"one direction", connection.CauseUnheard, 1800 * ms, 900 * ms, 1000 * ms, 500 * ms},
+		{"pause", connection.CauseFrozen, 1800 * ms, 900 * ms, 10 * ms, 0},
+		{"slow heartbeat", connection.CauseHostGone, 9000 * ms, 4500 * ms, 4500 * ms, 0},
+		{"fast heartbeat", connection.CauseHostGone, 450 * ms, 250 * ms, 300 * ms, 150 * ms},
+		{"fast heartbeat after an upload", connection.CauseHostGone, 9000 * ms, 225 * ms, 450 * ms, 0},
+	} {
+		now := time.Unix(1e9, 0)
+		loss := &connection.Loss{
+			Cause:    tt.cause,
+			At:       now,
+			Evidence: heartbeat.Evidence{Silence: tt.silence, Probes: 3, FirstProbe: now.Add(-tt.probing)},
+			TCP:      connection.TCPEvidence{Known: true, SinceAck: tt.sinceAck},
+		}
+		if got := max(0, recheckTime(loss).Sub(now)); got != tt.want {
+			t.Errorf("%s: the recheck begins %v after the loss, want %v", tt.name, got, tt.want)
+		}
 	}
 }

@@ -38,6 +38,14 @@ const busyGap = 100 * ms // between the messages of one publisher, on average
 
 func (w *world) startLoad() {
 	s, usual := &w.script, merge.OnDoubt
+	if s.has(publishing) {
+		w.repeat(20*ms, func() bool {
+			if c := w.host.own; c.isOpen() && w.lost == nil {
+				c.toServer(func() {})
+			}
+			return true
+		})
+	}
 	if s.host == publisher {
 		return
 	}

@@ -64,6 +64,8 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 		"\t\tm.handOver()", ""},
 	{"the old server is not tried again", "short cut of the guard", "lines/recheck.go",
 		"m.own.recheck.backAt = m.now", ""},
+	{"a cut begins at the last PONG", "short cut just before a PING", "lines/recheck.go",
+		"-loss.TCP.SinceAck", "-loss.Evidence.Silence"},
 	{"a cut never looks like a pause", "short cut looks like a pause", "lines/recheck.go",
 		" || m.spareHasAll()", ""},
 	{"only a spare line ends the wait", "short cut without PausedWait", "lines/recheck.go",

@@ -48,11 +48,12 @@ const (
 	idleEnd      // the run continues until the host is at rest
 	noPausedWait // as behind a proxy
 
-	// Random scripts do not have this one.
+	// Random scripts do not have these.
 	slowUpload // after a cut, a large message is ahead of the PINGs
+	publishing // the host publishes a message every 20 ms, on average
 )
 
-var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload")
+var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload publishing")
 
 func (s *script) has(o option) bool { return s.with&o != 0 }
 func (s *script) hasAlways() bool   { return s.host == redundant || s.host == guardSubscribe }
