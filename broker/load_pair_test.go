@@ -88,7 +88,7 @@ func (p *healthyPair) publish() error {
 			return fmt.Errorf("publish %d: %w", n, err)
 		}
 		if !testenv.Long() { // no rate is checked, so leave the CPU to other tests
-			time.Sleep(5 * time.Millisecond)
+			time.Sleep(5 * time.Millisecond) // paces the load
 		}
 	}
 }

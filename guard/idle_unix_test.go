@@ -52,7 +52,7 @@ func idleCost(t *testing.T, url string, option nats.Option) float64 {
 		time.Sleep(time.Until(start.Add(time.Duration(i) * time.Second / connections)))
 		defer testenv.MustGet[*nats.Conn](t)(natsConnect(url, option)).Close()
 	}
-	time.Sleep(time.Second) // the first PING is not typical
+	time.Sleep(time.Second) // the measurement omits the first PING interval, which is not typical
 	start, before := time.Now(), cpuTime(t)
 	time.Sleep(4 * time.Second) // the length of the measurement
 	return (cpuTime(t) - before).Seconds() / time.Since(start).Seconds()

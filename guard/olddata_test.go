@@ -35,7 +35,7 @@ func TestOldDataDoesNotResume(t *testing.T) {
 				// The first PING makes the reader wait for nats.go's lock. The second one stays in the kernel.
 				for _, line := range []string{"PONG\r\n", "PING\r\n", "PING\r\n"} {
 					_, _ = io.WriteString(c, line)
-					time.Sleep(500 * time.Millisecond) // the server cannot see when the client reads
+					time.Sleep(500 * time.Millisecond) // no event shows that nats.go's writer or reader is blocked
 				}
 				<-t.Context().Done()
 			}()

@@ -108,7 +108,7 @@ type farDialer struct {
 }
 
 func (d farDialer) Dial(network, address string) (net.Conn, error) {
-	time.Sleep(d.roundTrip)
+	time.Sleep(d.roundTrip) // the latency of the link
 	return d.inMemory.Dial(network, address)
 }
 

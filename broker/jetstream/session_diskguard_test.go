@@ -92,7 +92,7 @@ func TestFullDisk(t *testing.T) {
 		taken bool
 	}{{100 * mb, "", true}, {9 * mb, "", false}, {10*mb + 10_000, "", true}, {10*mb + 10_000, large, false}, {12 * mb, large, true}, {0, "", false}, {20 * mb, "", true}} {
 		free.Store(step.free)
-		time.Sleep(maxMeasurementAge) // until the last measurement is too old
+		time.Sleep(maxMeasurementAge) // the input: the next message finds a measurement of at least this age
 		if got := ask(t, nc, "file"+step.text); (got["error"] == nil) != step.taken || !step.taken && got["error"].(map[string]any)["err_code"] != 10023. {
 			t.Errorf("with %d bytes free, storing %d bytes: %v", step.free, len(step.text), got)
 		}

@@ -225,13 +225,13 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 	}
 	t.Cleanup(func() { _ = pub.Close() })
 	for n := 0; readers.cuts.Load() < cuts || writers.cuts.Load() < cuts; n++ {
-		now := time.Now()
-		err := pub.Publish(ctx, "numbers", payload(n))
-		if errors.Is(err, publisher.ErrAwayBufferFull) {
-			n--
-			time.Sleep(wait) // like an application: there is space when there is a connection
-			continue
-		}
+		var now time.Time
+		var err error
+		testenv.Eventually(t, "a connection, or space in the reconnect buffer", func() bool {
+			now = time.Now()
+			err = pub.Publish(ctx, "numbers", payload(n))
+			return !errors.Is(err, publisher.ErrAwayBufferFull)
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -239,7 +239,7 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 		h.published = append(h.published, now)
 		mu.Unlock()
 		if n%50 == 49 {
-			time.Sleep(3 * time.Millisecond) // the test needs cuts, not messages
+			time.Sleep(3 * time.Millisecond) // paces the load: the test needs cuts, not messages
 		}
 	}
 	// The present connections may still be cut, once.

@@ -3,7 +3,10 @@ package randomfaults
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
 	"vigil/integration/internal/cluster"
@@ -11,16 +14,12 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
-// spreadTime is enough for a message or a subscription to reach all servers. A marker cannot replace it: a client may
-// still be deaf from an earlier fault, and the next fault must not wait for that client.
-const spreadTime = 500 * time.Millisecond
-
 // apply returns when the fault is over, and the routes work again.
 func (r *run) apply(planned plannedFault) appliedFault {
 	f := appliedFault{plannedFault: planned, server: r.serverFor(planned)}
 	if f.kind.endsServer() {
-		r.isDown[f.server].Store(true)
-		time.Sleep(spreadTime) // its publisher's last messages leave the server
+		r.setDown(f.server, true)
+		r.flushRoutes(f.server) // its publisher's last messages leave the server
 	}
 	for _, c := range r.clients {
 		if c.status().Protection == connection.Protected {
@@ -36,10 +35,32 @@ func (r *run) apply(planned plannedFault) appliedFault {
 	r.servers.AwaitRoutes()
 	r.logf("ROUTES WORK")
 	if f.kind.endsServer() {
-		time.Sleep(spreadTime) // the new server learns the subscriptions
-		r.isDown[f.server].Store(false)
+		r.flushRoutes(f.server) // the new server learns the subscriptions
+		r.setDown(f.server, false)
 	}
 	return f
+}
+
+func (r *run) setDown(server int, isDown bool) {
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	r.isDown[server] = isDown
+}
+
+// flushRoutes waits until a marker from server reaches a new subscription at each server. A route keeps the order, so
+// server then has the earlier subscriptions, and its publisher's earlier messages have left it. The marker does not go
+// to the clients under test, because they may still be deaf from an earlier fault.
+func (r *run) flushRoutes(server int) {
+	for _, s := range r.servers {
+		var hasArrived atomic.Bool
+		sub, err := s.Local.Subscribe(nats.NewInbox(), func(*nats.Msg) { hasArrived.Store(true) })
+		testenv.Must(r.t, err)
+		testenv.Eventually(r.t, "a marker at "+s.URL(), func() bool {
+			_ = r.servers[server].Local.Publish(sub.Subject, nil) // fails during a reconnect
+			return hasArrived.Load()
+		})
+		testenv.Must(r.t, sub.Unsubscribe())
+	}
 }
 
 // serverFor returns the server that the target of f uses now, or server 0 if it lacks that line.

@@ -34,8 +34,10 @@ type run struct {
 	clients []*client   // in the order of subscriberKinds
 	senders []*sender   // in the order of publisherKinds
 
-	isDown    [cluster.Size]atomic.Bool // the server may lose the messages of its publisher
-	slowUntil atomic.Int64              // handlers block until this time
+	slowUntil atomic.Int64 // handlers block until this time
+
+	publishing sync.Mutex         // held while one message is sent to all clients
+	isDown     [cluster.Size]bool // guarded by publishing; the server may lose the messages of its publisher
 
 	mu         sync.Mutex
 	transcript strings.Builder // guarded by mu; t.Log would panic for an event after the end of the test
@@ -46,13 +48,13 @@ func play(t *testing.T, s schedule) (history, []observation, []publication) {
 	stopPublishing := background(t, func(ctx context.Context) { h.sent = r.publish(ctx) })
 	stopSenders := background(t, r.runSenders)
 	stopShortSubs := background(t, r.makeShortSubs)
-	time.Sleep(time.Second) // the load runs before the first fault
+	time.Sleep(time.Second) // the length of the load before the first fault
 	for _, f := range s.faults {
 		time.Sleep(f.wait) // the time between two faults
 		h.applied = append(h.applied, r.apply(f))
 	}
 	stopShortSubs()
-	time.Sleep(2 * time.Second) // a client may not have detected the last fault yet
+	time.Sleep(2 * time.Second) // the time to detect the last fault; a client that it did not harm has no event
 	for _, c := range r.clients {
 		problem := c.awaitHealth()
 		var connections int
@@ -62,7 +64,7 @@ func play(t *testing.T, s schedule) (history, []observation, []publication) {
 		})
 		c.update(func(o *observation) { o.problem, o.connections = problem, connections })
 	}
-	time.Sleep(time.Second) // the last deaf windows end
+	time.Sleep(time.Second) // the length of the load after the recovery; no event shows that a deaf window was the last
 	stopPublishing()
 	stopSenders()
 
@@ -157,8 +159,10 @@ func (r *run) publish(ctx context.Context) (sent []message) {
 	random := rand.New(rand.NewPCG(r.seed, 2))
 	for n := 0; fault.Wait(ctx, r.load.waitBefore(n, random)) == nil; n++ {
 		server := r.publishers[n%len(r.publishers)]
-		m := message{payload: r.load.payload(n, server, random), server: server, at: r.now(), isUnsure: r.isDown[server].Load()}
+		r.publishing.Lock()
+		m := message{payload: r.load.payload(n, server, random), server: server, at: r.now(), isUnsure: r.isDown[server]}
 		if m.isUnsure && r.load.hasEqualMessages() {
+			r.publishing.Unlock()
 			continue // it would make the count less exact
 		}
 		sent = append(sent, m)
@@ -168,6 +172,7 @@ func (r *run) publish(ctx context.Context) (sent []message) {
 				r.t.Errorf("publish at server %d: %v", server, err)
 			}
 		}
+		r.publishing.Unlock()
 	}
 	return sent
 }

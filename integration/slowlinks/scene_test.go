@@ -249,7 +249,7 @@ func (s *scene) finish(anyOrder bool) (carried int) {
 	}
 	// No event shows that no second copy will arrive. In virtual time, the test waits for longer than ack_wait.
 	_, pauseEnd := s.links[0].state()
-	time.Sleep(time.Until(pauseEnd))
+	time.Sleep(time.Until(pauseEnd)) // the rest of the fault
 	if s.network != nil {
 		time.Sleep(40 * time.Second)
 	} else {

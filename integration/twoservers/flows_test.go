@@ -98,7 +98,7 @@ func (f *flows) feedUntilPassed() (_ *feed, skipped int) {
 		case local <- n:
 			err := publishTo(f.atSecond, 16, "flow.local")(n)
 			// For 250 ms, the difference looks like lag: a doubt would deliver n after newer messages.
-			time.Sleep(500 * time.Millisecond)
+			time.Sleep(500 * time.Millisecond) // the length of the gap in the feed
 			return err
 		default:
 			return publishTo(f.atSecond, 16, "flow.all")(n)

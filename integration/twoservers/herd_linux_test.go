@@ -85,7 +85,7 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 	var pause sync.WaitGroup
 	defer pause.Wait()
 	pause.Go(func() {
-		time.Sleep(2 * time.Second) // the pause begins while the load runs
+		time.Sleep(2 * time.Second) // the length of the load before the pause
 		if err := servers[0].Process.Pause(herdPause); err != nil {
 			t.Error(err)
 		}

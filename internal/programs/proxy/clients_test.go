@@ -279,7 +279,7 @@ func TestSlownessIsNoLoss(t *testing.T) {
 		c, publisher := login(t, p.url, "SUB a 1\r\n"), login(t, s.ClientURL(), "")
 		testenv.Must(t, publisher.Send(strings.Repeat(pub("a", 64<<10), 256)))
 		for range 8 { // the client does not read, but it does not hang
-			time.Sleep(500 * time.Millisecond)
+			time.Sleep(500 * time.Millisecond) // paces the slow client
 			testenv.Must(t, c.Send(pub("b", 1)))
 		}
 		for range 256 {
