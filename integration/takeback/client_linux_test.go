@@ -56,6 +56,7 @@ type clientConfig struct {
 type Client struct {
 	events  eventlog.Log
 	publish func(subject string) error
+	nc      *nats.Conn // nil for Vigil's publisher
 }
 
 // Report sums up the events of a Client.
@@ -68,6 +69,12 @@ type Report struct {
 
 // Publish publishes an empty message whose subject is the number.
 func (c *Client) Publish(number int, _ *struct{}) error { return c.publish(strconv.Itoa(number)) }
+
+// Close publishes a large message, and closes the connection of nats.go. The process continues.
+func (c *Client) Close(number int, _ *struct{}) error {
+	defer c.nc.Close()
+	return c.nc.Publish(strconv.Itoa(number), make([]byte, 30_000))
+}
 
 // Report fills r.
 func (c *Client) Report(_ struct{}, r *Report) error {
@@ -187,6 +194,7 @@ func (c *Client) connectThroughProxy(urls string) error {
 func (c *Client) connectNATS(urls string, options ...nats.Option) error {
 	options = append(options, nats.DontRandomize(), nats.Timeout(testenv.Patience), nats.ErrorHandler(cluster.IgnoreError))
 	nc, err := nats.Connect(urls, options...)
+	c.nc = nc
 	c.publish = func(subject string) error { return nc.Publish(subject, nil) }
 	return err
 }

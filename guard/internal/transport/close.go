@@ -91,7 +91,7 @@ func (c *Conn) linger() {
 	case state.LooksPaused(now):
 		drain := liveness.HalfClose(c.Conn)
 		c.runForClose(func() { drain(context.Background()) })
-	case !state.TCP.Known: // the server may as well be dead
+	default: // the server may be cut off for a moment, but it may as well be dead
 		drain := liveness.HalfClose(c.Conn)
 		// May outlive the program's Close. Ends when the server closes the socket, or after 2
 		// minutes.
