@@ -45,6 +45,25 @@ func TestPausedServerGetsTheDataOfAClientThatHasEnded(t *testing.T) {
 	server.Close()
 }
 
+// The pause outlasts the session. The PONGs for the proxy's PINGs must not cause a reset, which would discard the message.
+func TestLongPauseAfterAClientHasEnded(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+	client, server := s.login(t, p)
+	defer server.Close()
+	inBackground(func() { countLines(client, "") })
+	p.events.Next(t, connection.EventLost)
+	testenv.Must(t, client.Send(pub("a", 1)+pub("a", 1)))
+	testenv.Must(t, client.Conn.(*net.TCPConn).CloseWrite())
+	p.awaitLog(t, "2 published messages may not have reached a server")
+	testenv.Must(t, server.Send(strings.Repeat("PONG\r\n", 1<<21))) // more than the kernel buffers, so a reset would end it
+	if got := countLines(server, "PUB"); got != 2 {
+		t.Errorf("%d of 2 messages have arrived", got)
+	}
+}
+
 func TestStopReportsUnconfirmedMessages(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()

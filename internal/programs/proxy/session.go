@@ -192,7 +192,17 @@ func (s *session) finish(e ending) {
 		s.deliverSpool()
 	case !e.hasReadAll && !s.wasLostBeforeStop.Load(): // otherwise the client's events have the number
 		s.reportUnconfirmed()
+		if s.mayServerReadLater(e) { // after a close, its first PONG would cause a reset
+			s.server.spool.leave(&s.proxy.spools)
+			s.server.spool.deliver(s.proxy.shutdown.begun)
+		}
 	}
+}
+
+// mayServerReadLater reports whether the client has ended in a pause of its server, which still has messages to read.
+func (s *session) mayServerReadLater(e ending) bool {
+	isLingerOver := errors.Is(e.loss.Err, os.ErrDeadlineExceeded)
+	return isLingerOver && s.server.unconfirmed() > 0 && !s.server.wasCutOff.Load()
 }
 
 // deliverSpool waits for a paused server that was left. A stop waits with it, if messages depend on that.
