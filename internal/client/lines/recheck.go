@@ -7,6 +7,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 )
 
 // RecheckWait returns Facts.RecheckWait for a line whose round trip without load is rtt. An INFO
@@ -36,7 +37,8 @@ func recheckTime(loss *connection.Loss) time.Time {
 	probing := loss.At.Sub(loss.Evidence.FirstProbe)
 	bound := min(loss.Evidence.Silence, 2*probing)
 	lastAck := loss.At.Add(-loss.TCP.SinceAck)
-	return lastAck.Add(min(shortCut, bound))
+	silentSince := moment.First(lastAck, loss.Evidence.FirstProbe) // a pause can precede the cut
+	return silentSince.Add(min(shortCut, bound))
 }
 
 // recheck finds out whether the server of a stale line is still away, before the host leaves it.

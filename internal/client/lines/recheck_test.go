@@ -63,6 +63,7 @@ func TestRecheckTime(t *testing.T) {
 		{"publisher", connection.CauseHostGone, 1800 * ms, 900 * ms, 1000 * ms, 500 * ms},
 		{"one direction", connection.CauseUnheard, 1800 * ms, 900 * ms, 1000 * ms, 500 * ms},
 		{"pause", connection.CauseFrozen, 1800 * ms, 900 * ms, 10 * ms, 0},
+		{"cut in a pause", connection.CauseHostGone, 1800 * ms, 900 * ms, 300 * ms, 600 * ms},
 		{"slow heartbeat", connection.CauseHostGone, 9000 * ms, 4500 * ms, 4500 * ms, 0},
 		{"fast heartbeat", connection.CauseHostGone, 450 * ms, 250 * ms, 300 * ms, 150 * ms},
 		{"fast heartbeat after an upload", connection.CauseHostGone, 9000 * ms, 225 * ms, 450 * ms, 0},
