@@ -56,7 +56,6 @@ type clientConfig struct {
 type Client struct {
 	events  eventlog.Log
 	publish func(subject string) error
-	nc      *nats.Conn // nil for Vigil's publisher
 }
 
 // Report sums up the events of a Client.
@@ -69,12 +68,6 @@ type Report struct {
 
 // Publish publishes an empty message whose subject is the number.
 func (c *Client) Publish(number int, _ *struct{}) error { return c.publish(strconv.Itoa(number)) }
-
-// Close publishes a large message, and closes the connection of nats.go. The process continues.
-func (c *Client) Close(number int, _ *struct{}) error {
-	defer c.nc.Close()
-	return c.nc.Publish(strconv.Itoa(number), make([]byte, 30_000))
-}
 
 // Report fills r.
 func (c *Client) Report(_ struct{}, r *Report) error {
@@ -194,7 +187,6 @@ func (c *Client) connectThroughProxy(urls string) error {
 func (c *Client) connectNATS(urls string, options ...nats.Option) error {
 	options = append(options, nats.DontRandomize(), nats.Timeout(testenv.Patience), nats.ErrorHandler(cluster.IgnoreError))
 	nc, err := nats.Connect(urls, options...)
-	c.nc = nc
 	c.publish = func(subject string) error { return nc.Publish(subject, nil) }
 	return err
 }

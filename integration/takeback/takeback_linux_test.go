@@ -112,20 +112,6 @@ func checkShortCut(t *testing.T, afterLogin time.Duration, kinds ...clientKind) 
 	})
 }
 
-// The socket has the guard's PINGs before the last message. After the cut, their PONGs must not cause a reset.
-func TestCloseInACut(t *testing.T) {
-	testenv.NeedAll(t)
-	t.Parallel()
-	forEach(t, []clientKind{guarded}, func(t *testing.T, _ clientKind, s *scene) {
-		testenv.Must(t, s.second.Process.Freeze()) // so that the client stays
-		s.cut(fault.Both)
-		testenv.Eventually(t, "the loss", func() bool { return s.report().WasLost })
-		s.call("Close", 0, nil)
-		s.heal()
-		testenv.Eventually(t, "the last message", func() bool { return len(s.arrivals()) == 1 })
-	})
-}
-
 // The old socket must send nothing after the cut, even if the client cannot take its messages back.
 func TestOrderAfterLeaving(t *testing.T) {
 	testenv.NeedAll(t)

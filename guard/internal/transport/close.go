@@ -83,6 +83,9 @@ func (c *Conn) sendHeldBeforeClose() {
 
 // linger half-closes the socket if the server is late, and may still have published messages to
 // read. It waits for a paused server, because the end of the process would close the socket.
+//
+// A server that is cut off gets an ordinary close, and EventClosed reports the messages. Its host
+// is probably gone, so a half-closed socket would outlive Close by 2 minutes.
 func (c *Conn) linger() {
 	state := c.closing()
 	now := time.Now()
@@ -91,7 +94,7 @@ func (c *Conn) linger() {
 	case state.LooksPaused(now):
 		drain := liveness.HalfClose(c.Conn)
 		c.runForClose(func() { drain(context.Background()) })
-	default: // the server may be cut off for a moment, but it may as well be dead
+	case !state.TCP.Known: // the server may as well be dead
 		drain := liveness.HalfClose(c.Conn)
 		// May outlive the program's Close. Ends when the server closes the socket, or after 2
 		// minutes.
