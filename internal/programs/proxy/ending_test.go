@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +48,9 @@ func TestPausedServerGetsTheDataOfAClientThatHasEnded(t *testing.T) {
 
 // The pause outlasts the session. The PONGs for the proxy's PINGs must not cause a reset, which would discard the message.
 func TestLongPauseAfterAClientHasEnded(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only TCP_INFO shows that a server is paused")
+	}
 	testenv.NeedAll(t)
 	t.Parallel()
 	s := startFake(t, plainInfo, nil)
@@ -62,6 +66,12 @@ func TestLongPauseAfterAClientHasEnded(t *testing.T) {
 	if got := countLines(server, "PUB"); got != 2 {
 		t.Errorf("%d of 2 messages have arrived", got)
 	}
+	// The server has not closed its side, so a stop has no proof for the messages.
+	inBackground(func() { _ = p.stop() })
+	testenv.Await(t, "the beginning of the stop", p.shutdown.begun.Done())
+	p.shutdown.abort()
+	p.wantStopErr = "2 published messages may not have reached a server"
+	_ = p.stop() // the cleanup checks the result
 }
 
 func TestStopReportsUnconfirmedMessages(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
 	"vigil/internal/wire"
 )
 
@@ -194,7 +195,7 @@ func (s *session) finish(e ending) {
 		s.reportUnconfirmed()
 		if s.mayServerReadLater(e) { // after a close, its first PONG would cause a reset
 			s.server.spool.leave(&s.proxy.spools)
-			s.server.spool.deliver(s.proxy.shutdown.begun)
+			s.deliverSpool()
 		}
 	}
 }
@@ -202,7 +203,12 @@ func (s *session) finish(e ending) {
 // mayServerReadLater reports whether the client has ended in a pause of its server, which still has messages to read.
 func (s *session) mayServerReadLater(e ending) bool {
 	isLingerOver := errors.Is(e.loss.Err, os.ErrDeadlineExceeded)
-	return isLingerOver && s.server.unconfirmed() > 0 && !s.server.wasCutOff.Load()
+	if !isLingerOver || s.server.unconfirmed() == 0 || s.proxy.shutdown.hasBegun() { // a stop has had its own wait
+		return false
+	}
+	now := time.Now()
+	state := liveness.Closing{Asked: now.Add(-linger), TCP: liveness.TCPInfo(s.server.Conn, s.server.Activity)}
+	return state.LooksPaused(now)
 }
 
 // deliverSpool waits for a paused server that was left. A stop waits with it, if messages depend on that.
