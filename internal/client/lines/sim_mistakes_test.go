@@ -66,6 +66,8 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 		"m.own.recheck.backAt = m.now", ""},
 	{"a cut begins at the last PONG", "short cut just before a PING", "lines/recheck.go",
 		"-loss.TCP.SinceAck", "-loss.Evidence.Silence"},
+	{"a pause does not count as silence", "power loss in a pause", "lines/recheck.go",
+		"moment.First(lastAck, loss.Evidence.FirstProbe)", "moment.First(lastAck, lastAck)"},
 	{"a cut never looks like a pause", "short cut looks like a pause", "lines/recheck.go",
 		" || m.spareHasAll()", ""},
 	{"only a spare line ends the wait", "short cut without PausedWait", "lines/recheck.go",

@@ -111,6 +111,10 @@ func (h *host) checkAction(a lines.Action) {
 		h.require(h.driver.hasLine(merge.Own), "actions", "the own line has ended already")
 		h.checkReasonToEnd(a.Loss)
 		h.checkExit(a.Loss)
+	case lines.Recheck:
+		isLate := a.Loss.Cause == connection.CauseHostGone && h.now().Sub(a.Loss.At) > 600*ms
+		isDriverLate := h.hasIncident(func(i *incident) bool { return i.is(lateDriver) })
+		h.require(!isLate || isDriverLate, "late", "the recheck delays the change by more than 0.6 s")
 	case lines.ReportResumed:
 		h.require(h.lost != nil, "events", "Resumed without Lost")
 	}
