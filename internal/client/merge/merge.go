@@ -55,7 +55,8 @@ type Merge[M any] struct {
 	held       queue[M]
 	gap        Gap
 	promotedAt time.Time
-	recent     [32]Key // of delivered messages, by their lowest bits
+	inFlight   queue[debt] // the main line may bring these copies within Overlap after promotedAt
+	recent     [32]Key     // of delivered messages, by their lowest bits
 	pair
 }
 
@@ -107,6 +108,12 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 			m.gap.addMessage(now, 0)
 		}
 		return false
+	}
+	if m.inFlight.len() > 0 && now.Sub(m.promotedAt) < Overlap {
+		isCopy := m.takeLateCopy(&m.inFlight, key, now)
+		if isCopy {
+			return false
+		}
 	}
 	held, n := m.held.take(key)
 	isOwedByOneLine := !m.main.overdue.hasBefore(m.subscribedAt) // a later second line may bring the late copy, too
@@ -297,8 +304,22 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 	}
 	m.flush(deliver)
 	saved = m.countSaved()
+	m.inFlight = m.unconfirmedStart(now)
 	m.main, m.pair, m.promotedAt = line{owes: m.second.owes, overdue: m.overdueAfterPromotion()}, pair{}, now
 	return saved
+}
+
+// unconfirmedStart returns the recent messages from before the second line's PONG. That line does not owe their copies, but its
+// server may have had the subscription already.
+func (m *Merge[M]) unconfirmedStart(now time.Time) (recent queue[debt]) {
+	for n := m.early.first; n < m.early.next; n++ {
+		e := m.early.get(n)
+		isBeforePong := m.phase == expected || e.at.Before(m.subscribedAt)
+		if !e.isRemoved && isBeforePong && now.Sub(e.at) < Overlap {
+			*recent.add(e.key, 0, e.at) = e.value
+		}
+	}
+	return recent
 }
 
 // countSaved leaves out the debts from an earlier Promote: a main line has delivered those messages.
@@ -344,7 +365,7 @@ func (m *Merge[M]) TakeGap(subject string) (g Gap) {
 
 // IsIdle reports whether the merge would pass every message on: it is not needed any more.
 func (m *Merge[M]) IsIdle() bool {
-	return m.phase == alone && m.main.owes.len()+m.main.overdue.len() == 0
+	return m.phase == alone && m.main.owes.len()+m.main.overdue.len()+m.inFlight.len() == 0
 }
 
 // isAtRest reports whether later comparisons would change nothing, until a message arrives or a doubt begins.

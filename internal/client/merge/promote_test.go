@@ -118,3 +118,37 @@ func TestBacklogOfARouteIsNotDelivered(t *testing.T) {
 		})
 	}
 }
+
+// The main line ends while the second one begins. The copy of a delivered message is still on its way.
+func TestCopyInFlightAtAPromotion(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		delivered   []Key
+		isConfirmed bool
+		delay       time.Duration
+		wantNew     bool
+	}{
+		{"before the PONG", []Key{1}, false, Overlap / 2, false},
+		{"after the PONG", []Key{1}, true, Overlap / 2, false},
+		{"too late for a copy", []Key{1}, false, Overlap, true},
+		{"content that repeats", []Key{1, 1}, false, Overlap / 2, true},
+	} {
+		m := New[int](new(Memory))
+		m.Expect()
+		for _, key := range tt.delivered {
+			m.FromMain(key, epoch)
+		}
+		now := epoch.Add(time.Millisecond)
+		if tt.isConfirmed {
+			m.Subscribed(now)
+		}
+		m.Promote(func(*int) {}, now)
+		isNew := m.FromMain(1, now.Add(tt.delay))
+		if isNew != tt.wantNew {
+			t.Errorf("%s: delivered is %v", tt.name, isNew)
+		}
+		if !isNew && m.TakeGap("").To.IsZero() {
+			t.Errorf("%s: no gap reports the guess", tt.name)
+		}
+	}
+}
