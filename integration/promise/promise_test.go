@@ -125,6 +125,7 @@ func TestDeadServerIsDetectedInTime(t *testing.T) {
 	testenv.NeedHosts(t, fault.IsolationError())
 	for _, name := range []string{"vigil", "vigil TLS", "nats-server", "nats-server TLS"} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel() // each one mostly waits
 			site, err := fault.NewSite(fault.PacketsDropped)
 			testenv.Must(t, err)
 			defer func() { testenv.Must(t, site.Close()) }()
