@@ -109,15 +109,9 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 		}
 		return false
 	}
-	if m.inFlight.len() > 0 && now.Sub(m.promotedAt) < Overlap {
-		isCopy := m.takeLateCopy(&m.inFlight, key, now)
-		if isCopy {
-			return false
-		}
-	}
 	held, n := m.held.take(key)
 	isOwedByOneLine := !m.main.overdue.hasBefore(m.subscribedAt) // a later second line may bring the late copy, too
-	isLateCopy := held == nil && m.takeLateCopy(&m.main.overdue, key, now)
+	isLateCopy := held == nil && (m.takeLateCopy(&m.main.overdue, key, now) || m.takeInFlight(key, now))
 	if isLateCopy {
 		if isOwedByOneLine {
 			m.dropped, m.droppedAt = key, now
@@ -143,6 +137,11 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 	// The main line may have skipped messages. An open second line would deliver them after this one.
 	m.phase, m.deliveredAt = min(m.phase, inStep), now
 	return true
+}
+
+func (m *Merge[M]) takeInFlight(key Key, now time.Time) bool {
+	mayCome := m.inFlight.len() > 0 && now.Sub(m.promotedAt) < Overlap
+	return mayCome && m.takeLateCopy(&m.inFlight, key, now)
 }
 
 // oweSecond records that the second line will bring a copy, or at its start, that it may.
@@ -199,7 +198,8 @@ func (m *Merge[M]) markBacklog(n uint64, d debt, lag time.Duration) {
 
 // admit reports whether the second line delivers a message in place of the main one.
 func (m *Merge[M]) admit(key Key, at time.Time) bool {
-	isCopy := m.takeLateCopy(&m.second.overdue, key, at) || at.Sub(m.subscribedAt) < copyWait && m.takeLateCopy(&m.early, key, at)
+	isEarly := m.phase == expected || at.Sub(m.subscribedAt) < copyWait
+	isCopy := m.takeLateCopy(&m.second.overdue, key, at) || isEarly && m.takeLateCopy(&m.early, key, at)
 	if !isCopy {
 		*m.main.owes.add(key, 0, at) = m.newDebt(key)
 	}
@@ -310,12 +310,15 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 }
 
 // unconfirmedStart returns the recent messages from before the second line's PONG. That line does not owe their copies, but its
-// server may have had the subscription already.
+// server may have had the subscription already. It omits content that repeats, and echoes, whose drop no gap would report.
 func (m *Merge[M]) unconfirmedStart(now time.Time) (recent queue[debt]) {
 	for n := m.early.first; n < m.early.next; n++ {
 		e := m.early.get(n)
 		isBeforePong := m.phase == expected || e.at.Before(m.subscribedAt)
-		if !e.isRemoved && isBeforePong && now.Sub(e.at) < Overlap {
+		if e.isRemoved || e.value.isEcho || !isBeforePong || now.Sub(e.at) >= Overlap {
+			continue
+		}
+		if equal, _ := m.early.find(e.key); equal.first == equal.last {
 			*recent.add(e.key, 0, e.at) = e.value
 		}
 	}

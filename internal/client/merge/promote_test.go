@@ -152,3 +152,22 @@ func TestCopyInFlightAtAPromotion(t *testing.T) {
 		}
 	}
 }
+
+func TestHeldCopyBeforeThePong(t *testing.T) {
+	m := New[int](new(Memory))
+	m.Expect()
+	m.FromMain(1, epoch)
+	m.FromSecond(1, 100, epoch)
+	m.Promote(func(*int) { t.Error("the copy was delivered") }, epoch)
+}
+
+// The copy of the client's own message may never come. It must not take the place of another publisher's.
+func TestEchoIsNotInFlight(t *testing.T) {
+	m := New[int](new(Memory))
+	m.Expect()
+	m.Published(1, true, epoch)
+	m.Promote(func(*int) {}, epoch)
+	if !m.FromMain(1, epoch) {
+		t.Error("an equal message was dropped")
+	}
+}
