@@ -50,6 +50,7 @@ var cases = []struct {
 		"lost a1, resumed at b1"},
 	{"power loss in a pause", script{1, publisher, ms, ms, "b", publishing, []fault{{3 * sec, pause, own, 9 * sec}, {4100 * ms, powerLoss, own, 9 * sec}}},
 		"lost a1, resumed at b1"},
+	{"kill while the second line begins", script{5, redundant, 100 * ms, ms, "bc", fastFlow, []fault{{530 * ms, kill, own, 9 * sec}}}, ""},
 	{"no login works", script{1160, guardSubscribe, 50 * ms, ms, "abc", 0,
 		[]fault{{5634 * ms, cut, own, 7127 * ms}, {5212 * ms, refuseLogins, own, 15266 * ms}}}, ""},
 	{"flow begins after the lines are in step", script{15564, redundant, 50 * ms, 50 * ms, "a", equalMessages | fastFlow,
