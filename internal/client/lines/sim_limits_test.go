@@ -17,6 +17,13 @@ func (r report) isDatedByArrival(m *message) bool {
 // isLateEcho: with NoEcho, the host can get its own message if the connection that has sent it has ended.
 func isLateEcho(a arrival) bool { return !a.sender.isOpen() }
 
+// isBacklogAtPromotion: "A backlog is recognised only by a later copy. If the main line ends before that, its messages can
+// arrive twice."
+func isBacklogAtPromotion(a arrival, old *conn) bool {
+	hasWaited := a.inRoute > merge.Overlap
+	return hasWaited && !old.isOpen() && a.onSecond.conn == nil && (a.readAt.Sub(epoch)-old.closedAt).Abs() < merge.Overlap
+}
+
 // isHiddenBacklog: "A backlog is recognised only by a later copy." The message is from an earlier second line, which has become
 // the main line. It has then reached the next second line from a stalled route, and no later copy has followed.
 // Copies from the first 500 ms of a line are not recorded.

@@ -52,7 +52,8 @@ func (w *world) deliver(a arrival) {
 
 // mayRepeat: "A message can arrive twice if it has waited in a route: first from the old server, and then from the new one."
 func (w *world) mayRepeat(a arrival, old *conn) bool {
-	return !w.isGuaranteed(a.message) && !old.isOpen() && a.at+a.inRoute > old.closedAt || w.isHiddenBacklog(a, old)
+	return !w.isGuaranteed(a.message) && (!old.isOpen() && a.at+a.inRoute > old.closedAt || isBacklogAtPromotion(a, old)) ||
+		w.isHiddenBacklog(a, old)
 }
 
 // mayBeLate: "If the main line skips a message and fails within that time, the message can arrive after a newer one."
