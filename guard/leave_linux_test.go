@@ -116,26 +116,35 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	testenv.Await(t, "the end of Close", closed)
 }
 
+// overfill is a number of messages of 1,000 bytes: twice the largest send buffer that Linux has by default.
+const overfill = 8000
+
+// holdOverfill makes the guard hold that many messages for a paused server. It returns the server's side of the connection, too.
+func holdOverfill(t *testing.T, method heartbeat.Method, flusherTimeout time.Duration) (*nats.Conn, *record, net.Conn) {
+	url, paused := startPausingServer(t, nil)
+	// While a server refuses the login, the guard keeps the stale connection, however long the publishing takes.
+	refusing := natsserver.Start(t, server.Options{Authorization: "secret"})
+	cfg := guard.Config{Heartbeat: method, PausedWait: patience}
+	nc, r := connectWith(t, url+","+refusing.ClientURL(), cfg, nats.DontRandomize(), nats.FlusherTimeout(flusherTimeout), nats.ReconnectBufSize(64<<20))
+	r.await(connection.EventConnected, 1)
+	c := testenv.Await(t, "the login", paused)
+	t.Cleanup(func() { c.Close() })
+	r.awaitNow(connection.EventLost)
+	r.awaitRetryFor("authorization violation")
+	payload := make([]byte, 1000)
+	for range overfill {
+		testenv.Must(t, nc.Publish("orders", payload))
+	}
+	return nc, r, c
+}
+
 // The held messages do not fit into the socket. Close returns all the same. The server gets them when it continues, even
 // after a second silence.
 func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 	t.Parallel()
-	url, paused := startPausingServer(t, nil)
-	// While a server refuses the login, the guard keeps the stale connection, however long the publishing takes.
-	refusing := natsserver.Start(t, server.Options{Authorization: "secret"})
+	const published = overfill
 	silences := &silenceCounter{Method: quick}
-	cfg := guard.Config{Heartbeat: silences, PausedWait: patience}
-	nc, r := connectWith(t, url+","+refusing.ClientURL(), cfg, nats.DontRandomize(), nats.FlusherTimeout(time.Hour), nats.ReconnectBufSize(64<<20))
-	r.await(connection.EventConnected, 1)
-	c := testenv.Await(t, "the login", paused)
-	defer c.Close()
-	r.awaitNow(connection.EventLost)
-	r.awaitRetryFor("authorization violation")
-	const published = 8000 // twice the largest send buffer that Linux has by default
-	payload := make([]byte, 1000)
-	for range published {
-		testenv.Must(t, nc.Publish("orders", payload))
-	}
+	nc, r, c := holdOverfill(t, silences, time.Hour)
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
@@ -148,6 +157,19 @@ func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
 	fmt.Fprint(c, "PONG\r\n")
 	testenv.Eventually(t, "the second silence", func() bool { return silences.count.Load() >= 2 })
 	expectPublished(t, c, published)
+}
+
+// The pause outlasts FlusherTimeout. The server's PONGs must not cause a reset, which would discard what the socket has accepted.
+func TestCloseKeepsAFullSocketAfterTheTimeout(t *testing.T) {
+	testenv.NeedAll(t) // 5 s
+	t.Parallel()
+	nc, _, c := holdOverfill(t, quick, 2*time.Second)
+	nc.Close()
+	testenv.MustGet[int](t)(c.Write(bytes.Repeat([]byte("PONG\r\n"), 1<<21))) // more than the kernel buffers, so a reset would end it
+	data, err := io.ReadAll(c)
+	if got := bytes.Count(data, []byte("PUB orders")); got == 0 || err != nil {
+		t.Errorf("the server has read %d messages: %v", got, err)
+	}
 }
 
 // silenceCounter counts how often its detectors find the server dead. After Close, no event shows that.

@@ -116,7 +116,13 @@ func (c *Conn) closing() liveness.Closing {
 }
 
 func (c *Conn) hasUnconfirmedAtClose() bool {
-	// An extra connection may still be open, and nats.go's count would then need the lock.
+	// The messages of a blocked write are counted only when it returns.
+	isWriteUnfinished := c.end.isLeftToClose.Load() && c.out.isHolding()
+	if isWriteUnfinished {
+		return true
+	}
+	// A plain transport has its own count. That of nats.go needs its lock until this nats.Conn is
+	// closed, and an extra connection may still be open after the program's Close.
 	if c.IsPlain() || !c.client.IsClosed() {
 		return c.Unconfirmed().Bytes > 0
 	}
