@@ -36,5 +36,6 @@ func (c Closing) LooksPaused(now time.Time) bool {
 		return MayBePaused(c.Stale, c.Stale.TCP) // a later cut does not count: a full close would only lose more
 	}
 	isUnanswered := c.TCP.Unacked > 0 && c.TCP.Backoff > 0 && !c.TCP.ZeroWindow
-	return c.IsLate(now) && c.TCP.Known && !isUnanswered
+	isReachable := c.TCP.Known && !isUnanswered && !hasUnansweredRepeats(c.TCP)
+	return c.IsLate(now) && isReachable
 }

@@ -16,7 +16,7 @@ func MayBePaused(loss *connection.Loss, tcp connection.TCPEvidence) bool {
 	if !tcp.Known { // the socket may be closed
 		tcp = loss.TCP
 	}
-	if max(tcp.Retransmits, tcp.Probes) >= failover.GoneAfter {
+	if hasUnansweredRepeats(tcp) {
 		return false
 	}
 	hasNewAck := tcp.Acked > loss.TCP.Acked
@@ -30,6 +30,12 @@ func MayBePaused(loss *connection.Loss, tcp connection.TCPEvidence) bool {
 		return isAllAcknowledged && hasNewAck
 	}
 	return false
+}
+
+// hasUnansweredRepeats reports whether TCP has tried so often without an answer that the server counts as cut off. TCP
+// sends probes in place of data if the server's window is closed, or if there is no route.
+func hasUnansweredRepeats(tcp connection.TCPEvidence) bool {
+	return max(tcp.Retransmits, tcp.Probes) >= failover.GoneAfter
 }
 
 // IsCutOff reports whether a lost connection must be left with Reset. Without TCP_INFO, a pause looks
