@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/internal/client"
+	"vigil/internal/client/liveness"
 )
 
 // sharer is embedded in Subscriber under this name, so that the field is not exported.
@@ -57,19 +58,22 @@ func (s *Subscriber) passRefused(e *PermissionError, connNumber int64) {
 const confirmTimeout = time.Second
 
 // awaitPaused waits for a paused broker that has unconfirmed messages. The first wait shows whether its PONG is late.
-func (s *Subscriber) awaitPaused() {
+// It returns how long Close may still wait for a confirmation.
+func (s *Subscriber) awaitPaused() time.Duration {
+	began := time.Now()
 	if status := s.client.Status(); status.Queued.Messages+status.Unconfirmed.Messages > 0 && s.client.Connected() {
 		brief, cancel := context.WithTimeout(context.Background(), confirmTimeout/4)
 		defer cancel()
 		_ = s.client.Barrier(brief) // closeShared reports the messages that are left
 	}
-	s.client.AwaitPaused(context.Background(), time.Now().Add(-confirmTimeout/4))
+	s.client.AwaitPaused(context.Background(), began)
+	return min(confirmTimeout, max(0, liveness.MaxCloseWait-time.Since(began)))
 }
 
 // closeShared closes a client that also has a publisher. It returns an *UnsentError if messages are left.
-func (s *Subscriber) closeShared(ctx context.Context) error {
+func (s *Subscriber) closeShared(ctx context.Context, confirmWait time.Duration) error {
 	if status := s.client.Status(); s.client.Connected() && status.Queued.Messages+status.Unconfirmed.Messages > 0 {
-		brief, cancel := context.WithTimeout(ctx, confirmTimeout)
+		brief, cancel := context.WithTimeout(ctx, confirmWait)
 		defer cancel()
 		_ = s.client.Barrier(brief) // no error is lost: CloseWithin returns the number of messages left
 	}

@@ -294,7 +294,7 @@ func (s *Subscriber) Drain(ctx context.Context) error {
 	if unhandled > 0 {
 		err = &UnhandledError{Messages: unhandled, Err: ctx.Err()}
 	}
-	closeErr := s.close(ctx)
+	closeErr := s.close(ctx, confirmTimeout)
 	if s.hasPublisher() {
 		if unsent, ok := errors.AsType[*connection.UnsentError](closeErr); ok {
 			err = errors.Join(err, unsent)
@@ -347,24 +347,23 @@ func (s *Subscriber) handleClientEnd(why error) {
 // has their number. Use Drain to handle them first. Close may be called from a handler. It does not wait for handlers
 // that are running. It waits for OnEvent for at most 1 s. A second Close returns nil.
 //
-// After publisher.From, Close first waits until the broker has confirmed all published messages: up to 1 s, or about 5 s if
+// After publisher.From, Close first waits until the broker has confirmed all published messages: up to 1 s, or 5 s if
 // the broker looks paused. If some are left, the error wraps a *publisher.UnsentError.
 func (s *Subscriber) Close() error {
-	timeout := eventTimeout
+	var confirmWait time.Duration
 	if s.hasPublisher() {
-		s.awaitPaused()
-		timeout += confirmTimeout
+		confirmWait = s.awaitPaused()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), confirmWait+eventTimeout)
 	defer cancel()
-	return s.close(ctx)
+	return s.close(ctx, confirmWait)
 }
 
 // eventTimeout limits how long Close waits for OnEvent.
 const eventTimeout = time.Second
 
-// close is like Close, but waits for OnEvent until ctx ends.
-func (s *Subscriber) close(ctx context.Context) error {
+// close is like Close, but waits for OnEvent until ctx ends. confirmWait limits the wait for a publisher's messages.
+func (s *Subscriber) close(ctx context.Context, confirmWait time.Duration) error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
@@ -372,7 +371,7 @@ func (s *Subscriber) close(ctx context.Context) error {
 	for _, sub := range s.allSubs() {
 		sub.dropReporter.stop()
 	}
-	err := s.closeClient(ctx)
+	err := s.closeClient(ctx, confirmWait)
 	s.feeders.Wait()
 	unhandled, running := 0, false
 	for _, sub := range s.allSubs() {
@@ -402,10 +401,10 @@ const ackTimeout = 250 * time.Millisecond
 
 // closeClient closes the client after the last acks and requests of subscriptions with Replay were sent. If these are
 // lost, it returns no *UnsentError: that is for messages of the user.
-func (s *Subscriber) closeClient(ctx context.Context) error {
+func (s *Subscriber) closeClient(ctx context.Context, confirmWait time.Duration) error {
 	s.replays.Wait()
 	if s.hasPublisher() {
-		return s.closeShared(ctx)
+		return s.closeShared(ctx, confirmWait)
 	}
 	s.mu.Lock()
 	hasReplay := s.connSignal != nil
