@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -16,8 +17,25 @@ type dropCounter struct {
 	total    atomic.Int64
 	refusals atomic.Int64 // subscriptions and messages that a server has refused
 
-	mu   sync.Mutex
-	slow map[*nats.Subscription]int // the part of each subscription's count that is in total
+	mu sync.Mutex
+
+	// Guarded by mu.
+	slow       map[*nats.Subscription]int // the part of each subscription's count that is in total
+	lastDenial error                      // on the program's connection
+}
+
+// noteDenial remembers err if it is a permission violation, and reports whether it has seen that
+// one already. nats.go makes a new error for each violation. Its error for the limit of
+// subscriptions is always the same, so that one must count as new.
+func (d *dropCounter) noteDenial(err error) (isKnown bool) {
+	if !errors.Is(err, nats.ErrPermissionViolation) {
+		return false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isKnown = err == d.lastDenial
+	d.lastDenial = err
+	return isKnown
 }
 
 // add adds a subscription that was reported as slow.

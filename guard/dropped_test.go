@@ -42,3 +42,24 @@ func TestDroppedMessagesAreCounted(t *testing.T) {
 		nc.Close()
 	}
 }
+
+// nats.go keeps its last error, and the guard reads that when the program has replaced the error handler.
+func TestRefusalIsCountedOnce(t *testing.T) {
+	t.Parallel()
+	denied := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"orders"}}}
+	url := natsserver.Start(t, server.Options{Users: []*server.User{{Username: "a", Password: "b", Permissions: denied}}}).ClientURL()
+	handler := func(*nats.Conn, *nats.Subscription, error) {}
+	nc, _ := connectWith(t, url, guard.Config{Heartbeat: quick}, nats.UserInfo("a", "b"), nats.ErrorHandler(handler))
+	refusals := func() int64 { return guard.Client(nc).Report().Refusals }
+	testenv.Must(t, nc.Publish("orders", nil))
+	testenv.Eventually(t, "the refusal", func() bool { return refusals() > 0 })
+	for range 2 { // the second round shows that the first one is complete
+		nc.SetErrorHandler(handler)
+		testenv.Eventually(t, "the guard's handler", func() bool {
+			return reflect.ValueOf(nc.ErrorHandler()).Pointer() != reflect.ValueOf(handler).Pointer()
+		})
+	}
+	if n := refusals(); n != 1 {
+		t.Errorf("%d refusals, want 1", n)
+	}
+}

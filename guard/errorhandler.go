@@ -20,6 +20,7 @@ func (h countingHandler) call(nc *nats.Conn, sub *nats.Subscription, err error) 
 	if sub != nil && errors.Is(err, nats.ErrSlowConsumer) {
 		h.guard.drops.add(sub)
 	}
+	h.guard.drops.noteDenial(err)
 	h.guard.onRefusal(nc, err)
 	if h.own != nil {
 		h.own(nc, sub, err)
@@ -65,7 +66,11 @@ func (g *guard) rehookErrors(nc *nats.Conn) {
 		}
 		return newCountingHandler(g, current)
 	})
-	g.onRefusal(nc, nc.LastError()) // only the program's handler may have got it
+	err := nc.LastError() // only the program's handler may have got it
+	wasCounted := g.drops.noteDenial(err)
+	if !wasCounted {
+		g.onRefusal(nc, err)
+	}
 }
 
 func isHooked(handler nats.ErrHandler) bool {

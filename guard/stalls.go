@@ -40,8 +40,8 @@ func (f *stallFinder) remove(sub *nats.Subscription) {
 // since returns the time for connection.Report.HangsSince.
 func (f *stallFinder) since(nc *nats.Conn, now time.Time) time.Time {
 	subs, ok := natsprivate.Subscriptions(nc, natsprivate.NoWait)
-	if !ok {
-		return time.Time{}
+	if !ok { // for example during a Subscribe
+		return f.tracker.Latest()
 	}
 	return f.tracker.Since(now, func(yield func(*nats.Subscription, int64) bool) {
 		for _, sub := range subs {

@@ -12,8 +12,11 @@ import (
 
 // Tracker follows the subscriptions of a client. S identifies one. The zero value is ready for concurrent use.
 type Tracker[S comparable] struct {
-	mu   sync.Mutex
-	seen map[S]progress // guarded by mu
+	mu sync.Mutex
+
+	// Guarded by mu.
+	seen   map[S]progress
+	latest time.Time
 }
 
 type progress struct {
@@ -35,5 +38,13 @@ func (t *Tracker[S]) Since(now time.Time, backlogs iter.Seq2[S, int64]) (since t
 		}
 	}
 	t.seen = seen
+	t.latest = since
 	return since
+}
+
+// Latest returns the result of the last call of Since. It is for a report that cannot read the subscriptions.
+func (t *Tracker[S]) Latest() time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.latest
 }

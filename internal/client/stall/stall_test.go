@@ -22,5 +22,8 @@ func TestOnlyABacklogWithoutProgressCounts(t *testing.T) {
 		if got := tracker.Since(time.Unix(int64(i), 0), maps.All(step.backlogs)); !got.Equal(step.want) {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)
 		}
+		if got := tracker.Latest(); !got.Equal(step.want) {
+			t.Errorf("step %d: the latest result is %v, want %v", i, got, step.want)
+		}
 	}
 }
