@@ -14,8 +14,8 @@
 //
 // # Packages
 //
-// Imports point down this list. A package calls up only through the interface Host that it
-// declares.
+// Imports point down this list. twolines and transport call up only through their interface Host,
+// and natsprivate only through a MergeFunc and a Chooser.
 //
 //	guard                  the API, the hooks in nats.Options, the search for a server, events
 //	internal/twolines      subscriptions at two servers, and the merger of their messages
@@ -35,10 +35,10 @@
 //	merge      which messages of two connections are new
 //	takeback   what happens to the data in an old socket
 //
-// They call a connection a line:
+// In these packages, "line" means a connection:
 //
 //	own line     the program's connection
-//	spare line   the extra connection of Subscribe; the manual calls it the second line
+//	spare line   the extra connection of Subscribe; "second line" in the API and the manual
 //	probe        a candidate for nats.go's next server
 //
 // # A failover, by file

@@ -179,10 +179,11 @@
 // has found a server.
 //
 // The guard reads private fields of nats.go by reflection: the write buffer, the TLS version, the
-// login and TLS name of each server, and the subscriptions. If a release lacks one, the guard works
-// without it. [Subscribe] also writes private fields of its subscription. It first tries these
-// writes on a connection in memory. If nats.go reacts differently, it makes an unprotected
-// Conn.Subscribe, and Status.ProtectionErr has the reason.
+// login and TLS name of each server, the subscriptions, and the consumer of a Consume. If a release
+// lacks one, the guard works without it. [Subscribe] also writes private fields of its
+// subscription. Except within testing/synctest, it first tries these writes on a connection in
+// memory. If nats.go reacts differently, it makes an unprotected Conn.Subscribe, and
+// Status.ProtectionErr has the reason.
 // "go doc vigil/guard/internal/natsprivate" lists all fields.
 //
 // If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to

@@ -37,7 +37,8 @@ func (g transportHost) OnPong(c *transport.Conn, pong transport.Pong) {
 		g.learnServers(c)
 		g.refreshDrops()
 	case g.merger.Load() != nil:
-		// A refusal must be known before its subscription counts as protected.
+		// The program may have replaced the error handler. Hook it at each PONG, so that a refused
+		// subscription never counts as protected.
 		g.rehookErrors(g.client.Conn())
 	}
 }

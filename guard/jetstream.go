@@ -148,7 +148,9 @@ func (w *consumerWatch) addMiss(c *transport.Conn, view consumerView) bool {
 	}
 	if view.Sub == w.sub {
 		arrived -= w.noResponders
-	} else if arrived > 0 { // equal counts of two subscriptions are different messages
+	} else if arrived > 0 {
+		// The subscription is new, so its count began at 0. Any arrival ends the run, even if the
+		// count of the old one was the same.
 		w.run = missRun{}
 	}
 	w.followLocked(view.Sub)

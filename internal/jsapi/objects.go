@@ -255,7 +255,6 @@ const (
 	ErrAckPending = 10121 // max_ack_pending is over a limit
 	ErrNotEnabled = 10039 // JetStream is not enabled for the account
 	ErrDisabled   = 10076 // JetStream is not enabled on the server
-	ErrUnderWay   = 10158 // a message with the same ID is being stored
 
 	ErrNoPeers      = 10005 // the cluster has too few servers for the replicas
 	ErrUnavailable  = 10008 // the cluster has no leader

@@ -125,7 +125,8 @@ func (in *Input) moveMarkersLocked() {
 // awaitChangeLocked waits while the list is empty. nats.go counts the message of a running callback
 // as pending, which would block a drain. So that message is subtracted meanwhile.
 func (in *Input) awaitChangeLocked() {
-	size := *in.bytes - in.queue.bytes // all other pending bytes are in the queue
+	// The list is empty, so the pending bytes are those of the queue and of the callback's message.
+	size := *in.bytes - in.queue.bytes
 	in.addPendingLocked(-1, -size)
 	(*in.listChanged).Wait()
 	in.addPendingLocked(1, size)

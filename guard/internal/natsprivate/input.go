@@ -19,8 +19,9 @@ const (
 // batch. hasGap is true if nats.go has dropped messages since the last call.
 type MergeFunc func(in *Input, batch []*nats.Msg, hasGap bool)
 
-// Input is a subscription of nats.go that passes its messages to a MergeFunc. Only a lack of CPU
-// time causes a backlog. That is in nats.go's list, which needs no memory while it is empty.
+// Input is a subscription of nats.go that passes its messages to a MergeFunc. The MergeFunc never
+// waits for the program, so a backlog forms only if CPU time is short. The backlog waits in
+// nats.go's own list, which needs no memory while it is empty.
 type Input struct {
 	// Fixed after construction.
 	subFields
@@ -114,7 +115,7 @@ func AwaitMerged(inputs []*Input) {
 	goals := make(map[*Input]int64)
 	for _, in := range inputs {
 		if waiting := in.backlog(); waiting > 0 {
-			// Add maxBatch, because the messages of an incomplete batch are in neither count.
+			// The callback may hold up to maxBatch messages that are in neither backlog nor merged.
 			goals[in] = in.merged.Load() + int64(waiting) + maxBatch
 		}
 	}

@@ -31,9 +31,9 @@ type Host interface {
 	OnAlive(*Conn)
 	// OnEnd is called once, before nats.go learns of the end.
 	OnEnd(*Conn, Ending)
-	// OnClose follows OnEnd, once for each Close. Either nats.go holds its lock, or the nats.Conn
-	// is closed, and its counts and buffer are final. Before Client.SetCloseSignal, IsClosed can
-	// miss the second case.
+	// OnClose follows OnEnd, once for each Close. If nats.go will reconnect, it holds its lock.
+	// Otherwise the nats.Conn is closed, and its counts and buffer no longer change. Until
+	// Client.SetCloseSignal is called, Client.IsClosed can be false in both cases.
 	OnClose(*Conn)
 }
 

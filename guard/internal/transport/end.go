@@ -134,7 +134,8 @@ func (c *Conn) reportAfterDrain() {
 
 // exit returns the facts from which package takeback decides about the data in the socket.
 func (c *Conn) exit(loss *connection.Loss, tcp connection.TCPEvidence) takeback.Exit {
-	// When an extra connection ends, its successor for replies is the program's connection.
+	// An extra connection never reconnects. Its replies continue on the program's connection, so
+	// that one decides whether there is a next connection.
 	program := c.client.program()
 	return takeback.Exit{
 		Loss:      loss,

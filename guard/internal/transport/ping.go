@@ -64,9 +64,8 @@ func (c *Conn) confirm(p *ping, now time.Time) {
 	}
 }
 
-// pingContext is the context for FlushWithContext, which sends one PING and waits for the PONG.
-// FlushWithContext calls Done after it has written the PING, just before it waits. So Done can
-// record when the PING was sent.
+// pingContext records when a PING was written. FlushWithContext calls Done on its context after it
+// has written the PING, just before it waits for the PONG.
 type pingContext struct {
 	conn *Conn
 	ping *ping

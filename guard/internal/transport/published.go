@@ -51,6 +51,7 @@ func (p *published) addLocked(b []byte, n int, offset int64) {
 }
 
 // addWholeLocked adds the operations that are within the first n bytes, and returns their length.
+// The caller holds writing, and not mu.
 func (p *published) addWholeLocked(b []byte, n int, offset int64) (end int) {
 	endOfMessages := 0
 	p.mu.Lock()

@@ -28,6 +28,8 @@ func (c *Conn) keepUnflushed() {
 		return
 	}
 	nc := c.client.Conn()
+	// nats.go holds its lock if it closes a transport to reconnect. After the program's Close, it
+	// may not hold it, and no next transport needs the buffer.
 	natsHoldsLock := nc != nil && !c.client.IsClosed()
 	if !natsHoldsLock || !c.CanResend() {
 		return

@@ -44,8 +44,8 @@ func (c *Conn) StaleLoss() *connection.Loss {
 	return nil
 }
 
-// awaitRecovery makes the transport stale. It returns true when it works again, and false when it
-// has ended.
+// awaitRecovery marks the transport as stale, and waits. It returns true if the transport works
+// again, and the host keeps it.
 func (c *Conn) awaitRecovery(w *liveness.Watcher, loss *connection.Loss) (isAlive bool) {
 	r := recovery{conn: c, loss: loss, hasSentPing: c.pings.hasSentInSilence(c.Activity)}
 	s := c.markStale(loss)

@@ -43,8 +43,8 @@ const (
 
 func (w *writer) isHolding() bool { return w.mode.load() == holding }
 
-// takeInterruption is called after a timeout. It reports whether startHolding may have caused it,
-// and not nats.go.
+// takeInterruption is called after a timeout. It reports whether the deadline of startHolding may
+// have caused it, in place of nats.go's own. It also changes the mode from released to direct.
 func (w *writer) takeInterruption() bool {
 	mode := w.mode.load()
 	w.mode.change(released, direct)

@@ -65,9 +65,9 @@ type Merger struct {
 	posted    callQueue
 	reporting sync.Mutex // held while the program's error handler gets nats.ErrSlowConsumer
 
-	// Arriving messages need only mu. Everything else takes doing first, and so can release mu to
-	// let them catch up.
-	doing, mu sync.Mutex
+	// An arriving message locks only mu. All other work locks workMu first, and then mu. It can
+	// unlock mu while it waits for the inputs, and no other such work starts meanwhile.
+	workMu, mu sync.Mutex
 
 	// Guarded by mu.
 	subs       *merge.Set[*Subscription, *nats.Msg]
@@ -108,8 +108,8 @@ func (m *Merger) Describe(stats *connection.Stats) {
 
 // do calls f with the merger locked.
 func (m *Merger) do(f func()) {
-	m.doing.Lock()
-	defer m.doing.Unlock()
+	m.workMu.Lock()
+	defer m.workMu.Unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f()

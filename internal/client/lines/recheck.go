@@ -98,12 +98,13 @@ func (m *Machine) recheckOrWake() bool {
 // needsRecheck reports whether the host might close a line that only waits for TCP's next attempt.
 func (m *Machine) needsRecheck() bool {
 	switch m.outage.loss.Cause {
-	case connection.CauseHostGone, connection.CauseUnheard, connection.CauseStalled, connection.CauseStale:
+	case connection.CauseHostGone, connection.CauseUnheard,
+		connection.CauseStalled, connection.CauseStale:
 		return true
 	case connection.CauseFrozen:
 		// Just after a cut, the server's kernel can acknowledge the PINGs before it sends its own
-		// data again. That looks like a pause. PausedWait gives it the time, unless the host does not
-		// wait, or a spare line with all messages ends that wait.
+		// data again. That looks like a pause. PausedWait gives it the time, unless the host does
+		// not wait, or a spare line with all messages ends that wait.
 		return m.facts.PausedWait <= 0 || m.spareHasAll()
 	}
 	return false
