@@ -38,6 +38,7 @@ type host struct {
 	isLeaving  bool  // own has got the UNSUBs
 	order      []*server
 	search     *finder
+	silent     liveness.SilentServers
 
 	subjects        subjects
 	merges          *merge.Set[*subscription, arrival]
@@ -82,11 +83,27 @@ func (h *host) step(e lines.Event) {
 	h.nextTick.set(next)
 	for _, a := range actions {
 		h.checkAction(a)
+		h.recordSilent(a)
 		if a.Kind == lines.Recheck {
 			h.recheck(a)
 			continue
 		}
 		h.driver.do(a)
+	}
+}
+
+// recordSilent remembers the server of a stale line that a ends.
+func (h *host) recordSilent(a lines.Action) {
+	c := h.own
+	switch a.Kind {
+	case lines.Leave, lines.CloseOwn, lines.Promote:
+	case lines.CloseSpare:
+		c = h.spare
+	default:
+		return
+	}
+	if c != nil && c.stale != nil {
+		h.silent.Add(c.info.Address, h.now())
 	}
 }
 
@@ -228,6 +245,7 @@ func (h *host) dropSpare() {
 }
 
 func (h *host) updateProtection(f merge.Facts) {
+	f.SilentServers = h.silent.Except("", h.now())
 	if e, ok := h.protection.Update(f, h.now()); ok {
 		h.emit(e)
 	}

@@ -12,8 +12,8 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
-// mistakes are replacements in the files below internal/client. The named script must find each
-// one, or else the default number of random schedules.
+// mistakes are replacements in the files below internal/client. The named script or test must find
+// each one, or else the default number of random schedules.
 var mistakes = []struct{ name, script, file, right, wrong string }{
 	{"a revived line proves that nothing was missed", "", "liveness/outage.go",
 		"o.IsRevived && !dependsOnRoutes:", "o.IsRevived:"},
@@ -104,15 +104,21 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 		"m.overdueAfterPromotion()", "m.second.overdue"},
 	{"the last gap of a subscription is lost", "subscription ends with held messages", "merge/set.go",
 		"if !s.isDraining {", "if false {"},
+	{"routes catch up at once", "TestWindowBeginsBeforeARecentSilence", "liveness/outage.go",
+		"o.RoutesLagSince.IsZero() ||", "true ||"},
+	{"protection has no warning", "TestProtectionWarnsOfASilentServer", "merge/protection.go",
+		"= len(f.SilentServers) > 0,", "= false,"},
 }
 
 func TestMistakesAreFound(t *testing.T) {
 	testenv.NeedLong(t)
-	finding := regexp.MustCompile(`(seed \d+ )?(breaks the rule|the events are\n).*`)
+	finding := regexp.MustCompile(`(seed \d+ )?(breaks the rule|the events are\n|sim_reports_test\.go:\d+: ).*`)
 	for _, m := range mistakes {
 		t.Run(m.name, func(t *testing.T) {
 			tests := "TestSimulation"
-			if m.script != "" {
+			if strings.HasPrefix(m.script, "Test") {
+				tests = m.script
+			} else if m.script != "" {
 				tests = "TestScripts/^" + m.script + "$"
 			}
 			cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay(t, m.file, m.right, m.wrong), "-run", tests)

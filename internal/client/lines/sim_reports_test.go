@@ -36,3 +36,19 @@ func TestWindowLastsUntilTheNewServerHasItsRoutes(t *testing.T) {
 		}
 	}
 }
+
+// Both new lines lack the messages of a publisher at the old server, until its routes work again.
+func TestProtectionWarnsOfASilentServer(t *testing.T) {
+	isolation := fault{3 * sec, isolate, own, 4 * sec}
+	for _, host := range []hostKind{redundant, guardSubscribe} {
+		w := run(script{1, host, ms, ms, "a", 0, []fault{isolation}})
+		if w.broken != "" || len(w.protections) < 2 {
+			t.Fatalf("want protection before and after the loss:\n%s", w.transcript())
+		}
+		before, after := w.protections[0], w.protections[1]
+		namesServer := slices.Equal(after.SilentServers, []string{"a"})
+		if before.PublishersAtRisk || !after.PublishersAtRisk || !namesServer {
+			t.Errorf("only the second event must warn of server a: %+v, %+v", before, after)
+		}
+	}
+}

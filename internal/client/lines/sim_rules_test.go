@@ -15,14 +15,15 @@ import (
 
 // record is what the rules remember of a run.
 type record struct {
-	reports   []report
-	lost      *conn    // from EventLost until EventResumed
-	story     []string // the events, without times
-	logins    int
-	delivered int64
-	wasFull   bool
-	wokeAt    time.Duration // the last timer or comparison
-	steps     int
+	reports     []report
+	protections []connection.Event // each EventProtected
+	lost        *conn              // from EventLost until EventResumed
+	story       []string           // the events, without times
+	logins      int
+	delivered   int64
+	wasFull     bool
+	wokeAt      time.Duration // the last timer or comparison
+	steps       int
 
 	// From the last comparison.
 	comparedUntil time.Time
@@ -58,6 +59,7 @@ func (w *world) emit(e connection.Event) {
 		w.reports, w.lost = append(w.reports, report{e, w.lost.server, c.server}), nil
 	case connection.EventProtected:
 		w.require(!w.isSpareSilent(), "protected", "the second line has brought nothing, although messages flow")
+		w.protections = append(w.protections, e)
 		text = "protected by " + w.host.spare.info.ID
 	case connection.EventUnprotected:
 		text = "unprotected"
