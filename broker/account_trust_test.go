@@ -130,13 +130,13 @@ func TestStreamImportDoesNotReachTheAPIOfALeafNode(t *testing.T) {
 	b := startWithStreams(t, `exports: [{stream: ">"}]`, `imports: [{stream: {account: A, subject: ">"}}]`, "")
 	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"B","pass":"secret"`)
 	leaf.write("LS+ >\r\nPING\r\n")
-	leaf.linesUntil(t, "PONG")
+	leaf.linesUntil(t, "PONG\n")
 	exporter := connectAs(t, b, "A")
 	for subject := range strings.FieldsSeq("$JS.edge.API.STREAM.DELETE.KEPT $JS.ACK.S.c.1.1.1.1.0 $JS.FC.S.c.1 $JS.SNAPSHOT.ACK.S.x.1.1 $JSC.R.x") {
 		testenv.Must(t, exporter.Publish(subject, nil))
 	}
 	testenv.Must(t, exporter.PublishRequest("orders", "$JS.here.API.STREAM.DELETE.KEPT", nil)) // a reply would be a request
-	if lines := leaf.linesUntil(t, "LMSG orders"); strings.Count(lines, "LMSG") != 1 || !strings.Contains(lines, "LMSG orders 0") {
+	if lines := leaf.linesUntil(t, "LMSG orders"); strings.Count(lines, "LMSG ") != 1 || !strings.Contains(lines, "LMSG orders 0") {
 		t.Errorf("the leaf node got:\n%s", lines)
 	}
 }
@@ -186,7 +186,7 @@ func TestMessagesOfTheBrokerAreNoRequests(t *testing.T) {
 	b := startWithStreams(t, "", "", "")
 	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"A","pass":"secret"`)
 	leaf.write("LS+ $JS.edge.API.>\r\nPING\r\n")
-	leaf.linesUntil(t, "PONG")
+	leaf.linesUntil(t, "PONG\n")
 	a := connectAs(t, b, "A")
 	addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: request}})
 	js := addStream(t, a, nats.StreamConfig{Name: "T", RePublish: &nats.RePublish{Source: "T", Destination: "$JS.edge.API.$KV.b.key"}})
@@ -237,7 +237,7 @@ func TestSourceAtALeafNodeWithNarrowPermissions(t *testing.T) {
 	hub, log := startLeaf(t, cfg)
 	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"user":"edge","pass":"x"`)
 	leaf.write("LS+ $JS.edge.API.>\r\nPING\r\n")
-	leaf.linesUntil(t, "PONG")
+	leaf.linesUntil(t, "PONG\n")
 	nc := dialURL(t, hub.URL())
 	js := addStream(t, nc, nats.StreamConfig{Name: "ALL", Sources: []*nats.StreamSource{
 		{Name: "READINGS", FilterSubject: "readings.>", External: &nats.ExternalStream{APIPrefix: "$JS.edge.API", DeliverPrefix: "copy"}}}})

@@ -124,7 +124,7 @@ func TestMonitorUnderChurn(t *testing.T) {
 				return
 			}
 			_, _ = io.WriteString(conn, "CONNECT {\"verbose\":false,\"name\":\"x\"}\r\nSUB a 1\r\nSUB b 2\r\nPUB a 2\r\nhi\r\nPING\r\n")
-			for text, buf := "", make([]byte, 4096); !strings.Contains(text, "PONG"); {
+			for text, buf := "", make([]byte, 4096); !strings.Contains(text, "PONG\r\n"); {
 				n, err := conn.Read(buf)
 				if err != nil {
 					t.Error(err)

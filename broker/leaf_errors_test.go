@@ -29,7 +29,7 @@ func TestLastErrorOfALeafNodeIsTheCause(t *testing.T) {
 	hub, log := startLeaf(t, hubConfig(t, "", ""))
 	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`)
 	leaf.write("-ERR 'harmless'\r\nPING\r\n")
-	leaf.linesUntil(t, "PONG")
+	leaf.linesUntil(t, "PONG\n")
 	leaf.write("-ERR 'fatal'\r\n")
 	testenv.Must(t, leaf.Conn.Close())
 	log.await(t, "lost a leaf node", 1)

@@ -13,7 +13,7 @@ func TestLongLinesDoNotReachALeafNode(t *testing.T) {
 	hub, log := startLeaf(t, hubConfig(t, "max_control_line: 200000", ""))
 	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`)
 	leaf.write("LS+ out.>\r\nPING\r\n")
-	leaf.linesUntil(t, "PONG")
+	leaf.linesUntil(t, "PONG\n")
 	nc, long := dialURL(t, hub.URL()), strings.Repeat("x", wire.DefaultMaxBrokerLine)
 
 	testenv.Must(t, leafPair{t: t}.subscribe(nc, "in."+long, "").Unsubscribe())

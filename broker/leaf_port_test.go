@@ -197,7 +197,7 @@ func TestLeafPortPermissions(t *testing.T) {
 	for subject := range strings.FieldsSeq("down.no down.own other.a _R_.a down.yes") {
 		testenv.Must(t, nc.Publish(subject, nil))
 	}
-	if lines := leaf.linesUntil(t, "LMSG down.yes"); strings.Count(lines, "LMSG") != 1 {
+	if lines := leaf.linesUntil(t, "LMSG down.yes"); strings.Count(lines, "LMSG ") != 1 {
 		t.Errorf("the leaf node got:\n%s", lines)
 	}
 }
@@ -209,7 +209,7 @@ func TestLeafPortQueueGroupsAndClusters(t *testing.T) {
 	for i, cluster := range []string{"x", "y", "z", "z"} {
 		n, _ := dialLeafPort(t, hub.LeafAddr().String(), fmt.Sprintf(`"name":"n%d","cluster":%q`, i, cluster))
 		n.write("LS+ work q 1\r\nLS+ end\r\nPING\r\n")
-		n.linesUntil(t, "PONG")
+		n.linesUntil(t, "PONG\n")
 		nodes = append(nodes, n)
 	}
 	nodes[3].write(strings.Repeat("LMSG work | q 0\r\n\r\n", 100) + "LMSG end 0\r\n\r\n")

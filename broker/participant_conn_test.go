@@ -50,7 +50,7 @@ func TestLongestLineOfALeafNode(t *testing.T) {
 	addStream(t, dialURL(t, hub.URL()), nats.StreamConfig{Name: name, Subjects: []string{"s"}})
 	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`)
 	leaf.write("LS+ in.*\r\nLMSG s in." + strings.Repeat("x", 65_500) + " 0\r\n\r\nLMSG s in.short 0\r\n\r\n")
-	if lines := leaf.linesUntil(t, `"seq":2`); strings.Count(lines, "LMSG") != 1 {
+	if lines := leaf.linesUntil(t, `"seq":2`); strings.Count(lines, "LMSG ") != 1 {
 		t.Errorf("the leaf node got %d bytes, want only the short ack", len(lines))
 	}
 	log.await(t, "too long for a leaf connection", 1)

@@ -94,7 +94,7 @@ func TestHalfCloseLosesNothing(t *testing.T) {
 		c := rawconn.Dial(t, p.url)
 		testenv.Must(t, c.Send(hello+strings.Repeat(pub("a", 1000), n)+"PING\r\n"))
 		testenv.Must(t, c.Conn.(*net.TCPConn).CloseWrite())
-		if got := readRest(t, c); !strings.Contains(got, "PONG") {
+		if got := readRest(t, c); !strings.Contains(got, "PONG\r\n") {
 			t.Errorf("got %q", got)
 		}
 		for range n {

@@ -74,7 +74,8 @@ func TestQueueGroupLosesNothingAtAStop(t *testing.T) {
 	inBackground(func() { _ = p.stop() })
 	countLines(leaving, "") // up to the FIN; its connection stays open
 	testenv.Must(t, other.Send(strings.Repeat(pub("a", 1), 50)+"PING\r\n"))
-	if n := strings.Count(awaitLine(t, other, "PONG"), "MSG"); n != 50 {
+	// An INFO follows the login, and the server's random ID in it can contain "MSG".
+	if n := strings.Count(awaitLine(t, other, "PONG"), "MSG a "); n != 50 {
 		t.Errorf("the other member got %d of 50 messages", n)
 	}
 	leaving.Close()
