@@ -214,7 +214,18 @@ func seenConnz(seen map[string]any, m monitorClient) {
 		}
 		seen["connz by "+sort] = names
 	}
-	for _, i := range m.connz("state=all&subs=1").Conns {
+	// nats-server can count a PING or PONG as pending, even if the client has read it.
+	var all []*stock.ConnInfo
+	testenv.Eventually(m.t, "empty write queues", func() bool {
+		all = m.connz("state=all&subs=1").Conns
+		for _, i := range all {
+			if i.Stop == nil && i.Pending > 0 {
+				return false
+			}
+		}
+		return true
+	})
+	for _, i := range all {
 		for j, s := range i.Subs {
 			i.Subs[j] = withoutInbox(s)
 		}
