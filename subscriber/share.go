@@ -57,17 +57,22 @@ func (s *Subscriber) passRefused(e *PermissionError, connNumber int64) {
 // publisher.DefaultCloseTimeout.
 const confirmTimeout = time.Second
 
-// awaitPaused waits for a paused broker that has unconfirmed messages. The first wait shows whether its PONG is late.
-// It returns how long Close may still wait for a confirmation.
+// lateWait is the part of confirmTimeout that shows whether the broker's PONG is late. That needs a round trip and 200 ms.
+const lateWait = confirmTimeout / 2
+
+// awaitPaused waits for a paused broker that has unconfirmed messages. It returns how long Close may still wait for a
+// confirmation.
 func (s *Subscriber) awaitPaused() time.Duration {
 	began := time.Now()
 	if status := s.client.Status(); status.Queued.Messages+status.Unconfirmed.Messages > 0 && s.client.Connected() {
-		brief, cancel := context.WithTimeout(context.Background(), confirmTimeout/4)
+		brief, cancel := context.WithTimeout(context.Background(), lateWait)
 		defer cancel()
 		_ = s.client.Barrier(brief) // closeShared reports the messages that are left
 	}
 	s.client.AwaitPaused(context.Background(), began)
-	return min(confirmTimeout, max(0, liveness.MaxCloseWait-time.Since(began)))
+	waited := time.Since(began)
+	rest := confirmTimeout - min(waited, lateWait)
+	return min(rest, max(0, liveness.MaxCloseWait-waited))
 }
 
 // closeShared closes a client that also has a publisher. It returns an *UnsentError if messages are left.
