@@ -14,8 +14,8 @@
 //
 // # Packages
 //
-// Imports point down this list. twolines and transport call up only through their interface Host,
-// and natsprivate only through a MergeFunc and a Chooser.
+// Imports point down this list. A package calls up only through an interface or a function that it
+// is given. In twolines and transport, that interface is Host.
 //
 //	guard                  the API, the hooks in nats.Options, the search for a server, events
 //	internal/twolines      subscriptions at two servers, and the merger of their messages

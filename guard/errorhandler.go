@@ -20,8 +20,7 @@ func (h countingHandler) call(nc *nats.Conn, sub *nats.Subscription, err error) 
 	if sub != nil && errors.Is(err, nats.ErrSlowConsumer) {
 		h.guard.drops.add(sub)
 	}
-	h.guard.drops.noteDenial(err)
-	h.guard.onRefusal(nc, err)
+	h.guard.onOwnError(nc, err)
 	if h.own != nil {
 		h.own(nc, sub, err)
 	}
@@ -66,7 +65,11 @@ func (g *guard) rehookErrors(nc *nats.Conn) {
 		}
 		return newCountingHandler(g, current)
 	})
-	err := nc.LastError() // only the program's handler may have got it
+	g.onOwnError(nc, nc.LastError()) // only the program's handler may have got it
+}
+
+// onOwnError gets the errors of the program's connection. It can get the same one twice.
+func (g *guard) onOwnError(nc *nats.Conn, err error) {
 	wasCounted := g.drops.noteDenial(err)
 	if !wasCounted {
 		g.onRefusal(nc, err)
