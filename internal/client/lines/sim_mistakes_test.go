@@ -69,7 +69,7 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 	{"a pause does not count as silence", "power loss in a pause", "lines/recheck.go",
 		"moment.First(lastAck, loss.Evidence.FirstProbe)", "moment.First(lastAck, lastAck)"},
 	{"a promotion forgets the start", "kill while the second line begins", "merge/merge.go",
-		"m.inFlight = m.unconfirmedStart(now)", ""},
+		"m.promotion.inFlight = m.unconfirmedStart(now)", ""},
 	{"a cut never looks like a pause", "short cut looks like a pause", "lines/recheck.go",
 		" || m.spareHasAll()", ""},
 	{"only a spare line ends the wait", "short cut without PausedWait", "lines/recheck.go",

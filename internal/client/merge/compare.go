@@ -49,8 +49,8 @@ func (m *Merge[M]) Compare(main, second liveness.Answers) Standing {
 		owed, _ := m.main.owes.take(m.main.owes.oldest().key)
 		*m.main.overdue.add(owed.key, 0, owed.at) = owed.value
 	}
-	if main.Sent.Sub(m.promotedAt) >= Overlap {
-		m.inFlight = queue[debt]{}
+	if main.Sent.Sub(m.promotion.at) >= Overlap {
+		m.promotion.inFlight = queue[debt]{}
 	}
 	for m.phase == expected && m.early.hasBefore(main.DueBefore(startLength)) { // only the latest can have a copy
 		m.early.take(m.early.oldest().key)

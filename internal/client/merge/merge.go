@@ -51,12 +51,11 @@ type line struct {
 
 // Merge merges the two lines of one subscription. M is a held message. A Merge is not safe for concurrent use.
 type Merge[M any] struct {
-	main       line
-	held       queue[M]
-	gap        Gap
-	promotedAt time.Time
-	inFlight   queue[debt] // the main line may bring these copies within Overlap after promotedAt
-	recent     [32]Key     // of delivered messages, by their lowest bits
+	main      line
+	held      queue[M]
+	gap       Gap
+	promotion promotion
+	recent    [32]Key // of delivered messages, by their lowest bits
 	pair
 }
 
@@ -104,7 +103,7 @@ func (m *Merge[M]) Subscribed(now time.Time) {
 func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 	owed, _ := m.main.owes.take(key)
 	if owed != nil {
-		if !owed.at.After(m.promotedAt) && !owed.value.isEcho && now.Sub(owed.at) > startLength { // it may only be equal
+		if !owed.at.After(m.promotion.at) && !owed.value.isEcho && now.Sub(owed.at) > startLength { // it may only be equal
 			m.gap.addMessage(now, 0)
 		}
 		return false
@@ -139,9 +138,15 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 	return true
 }
 
+// promotion describes the last Promote.
+type promotion struct {
+	at       time.Time
+	inFlight queue[debt] // the main line may bring these copies within Overlap after at
+}
+
 func (m *Merge[M]) takeInFlight(key Key, now time.Time) bool {
-	mayCome := m.inFlight.len() > 0 && now.Sub(m.promotedAt) < Overlap
-	return mayCome && m.takeLateCopy(&m.inFlight, key, now)
+	mayCome := m.promotion.inFlight.len() > 0 && now.Sub(m.promotion.at) < Overlap
+	return mayCome && m.takeLateCopy(&m.promotion.inFlight, key, now)
 }
 
 // oweSecond records that the second line will bring a copy, or at its start, that it may.
@@ -304,8 +309,8 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 	}
 	m.flush(deliver)
 	saved = m.countSaved()
-	m.inFlight = m.unconfirmedStart(now)
-	m.main, m.pair, m.promotedAt = line{owes: m.second.owes, overdue: m.overdueAfterPromotion()}, pair{}, now
+	m.promotion.inFlight = m.unconfirmedStart(now)
+	m.main, m.pair, m.promotion.at = line{owes: m.second.owes, overdue: m.overdueAfterPromotion()}, pair{}, now
 	return saved
 }
 
@@ -329,7 +334,7 @@ func (m *Merge[M]) unconfirmedStart(now time.Time) (recent queue[debt]) {
 func (m *Merge[M]) countSaved() (saved int64) {
 	for _, q := range [...]*queue[debt]{&m.main.owes, &m.main.overdue} {
 		for n := q.first; n < q.next; n++ {
-			if e := q.get(n); !e.isRemoved && !e.value.isEcho && e.at.After(m.promotedAt) {
+			if e := q.get(n); !e.isRemoved && !e.value.isEcho && e.at.After(m.promotion.at) {
 				saved++
 			}
 		}
@@ -341,7 +346,7 @@ func (m *Merge[M]) countSaved() (saved int64) {
 // They may still wait in a route from the failed server, and both lines may go to the same server.
 func (m *Merge[M]) overdueAfterPromotion() (all queue[debt]) {
 	for _, q := range [...]*queue[debt]{&m.main.overdue, &m.main.owes, &m.second.overdue} {
-		for q.hasBefore(m.promotedAt) || q == &m.second.overdue && q.len() > 0 {
+		for q.hasBefore(m.promotion.at) || q == &m.second.overdue && q.len() > 0 {
 			e, _ := q.take(q.oldest().key)
 			*all.add(e.key, 0, e.at) = e.value
 		}
@@ -368,7 +373,7 @@ func (m *Merge[M]) TakeGap(subject string) (g Gap) {
 
 // IsIdle reports whether the merge would pass every message on: it is not needed any more.
 func (m *Merge[M]) IsIdle() bool {
-	return m.phase == alone && m.main.owes.len()+m.main.overdue.len()+m.inFlight.len() == 0
+	return m.phase == alone && m.main.owes.len()+m.main.overdue.len()+m.promotion.inFlight.len() == 0
 }
 
 // isAtRest reports whether later comparisons would change nothing, until a message arrives or a doubt begins.
