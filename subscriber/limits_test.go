@@ -285,6 +285,11 @@ func TestReplayRefused(t *testing.T) {
 				if err := b.pub.PublishMsg(within(t), &publisher.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT.S.billing", Reply: "other", Data: []byte(`{"batch":1,"expires":60000000000}`)}); err != nil {
 					t.Fatal(err)
 				}
+				// Otherwise the subscriber could come first, and take the only place.
+				testenv.Eventually(t, "the waiting request", func() bool {
+					info, err := b.pub.Request(within(t), "$JS.API.CONSUMER.INFO.S.billing", nil)
+					return err == nil && strings.Contains(string(info.Data), `"num_waiting":1`)
+				})
 			}
 			sub := connectReplay(t, b.url, subscriber.Config{})
 			s, err := sub.Subscribe("a", subscriber.Replay(subscriber.Durable("billing")))
