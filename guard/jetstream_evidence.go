@@ -71,7 +71,8 @@ func (v consumerView) mayReachJetStream() bool {
 	before := nc.LastError()
 	_, err := v.JS.AccountInfo(ctx)
 	// A denied request times out, which shows nothing about the cluster. nats.go keeps only its
-	// latest error, so any new denial during the request may be this one. The connection then stays.
+	// latest error, so any new denial during the request may be this one. The connection then
+	// stays.
 	latest := nc.LastError()
 	mayBeDenied := errors.Is(latest, nats.ErrPermissionViolation) && latest != before
 	return err == nil || mayBeDenied

@@ -32,7 +32,7 @@ type Host interface {
 	// OnEnd is called once, before nats.go learns of the end.
 	OnEnd(*Conn, Ending)
 	// OnClose follows OnEnd, once for each Close. If nats.go will reconnect, it holds its lock.
-	// Otherwise the nats.Conn is closed, and its counts and buffer no longer change. Until
+	// Otherwise the nats.Conn is closed, and its counts and buffer are final. Until
 	// Client.SetCloseSignal is called, Client.IsClosed can be false in both cases.
 	OnClose(*Conn)
 }

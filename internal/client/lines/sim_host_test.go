@@ -92,7 +92,7 @@ func (h *host) step(e lines.Event) {
 	}
 }
 
-// recordSilent remembers the server of a stale line that a ends.
+// recordSilent remembers the server if the action ends a stale line.
 func (h *host) recordSilent(a lines.Action) {
 	c := h.own
 	switch a.Kind {
