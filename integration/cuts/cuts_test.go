@@ -240,19 +240,12 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 		mu.Unlock()
 		if n%50 == 49 {
 			time.Sleep(3 * time.Millisecond) // paces the load: the test needs cuts, not messages
+			if confirmed && writers.cuts.Load() < cuts-cutsWithBacklog(cuts) {
+				awaitConfirmation(ctx, t, pub)
+			}
 		}
 	}
-	// The present connections may still be cut, once.
-	for {
-		err := pub.Flush(ctx)
-		if _, again := errors.AsType[*publisher.InterruptedError](err); again {
-			continue
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		break
-	}
+	awaitConfirmation(ctx, t, pub) // the present connections may still be cut, once
 	// A subscriber that is drained while it is disconnected reports no deaf window.
 	readers.stop()
 	for cut.Flush(ctx) != nil && ctx.Err() == nil {
@@ -274,6 +267,25 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 	mu.Lock()
 	defer mu.Unlock()
 	return h
+}
+
+// cutsWithBacklog returns during how many of the last cuts a confirmed publisher may fall behind. It sends a backlog
+// without waiting for a PONG, so every connection is cut before it confirms anything. From then on, all cuts hit
+// the same messages. 2,000 cuts are enough to fill its buffer.
+func cutsWithBacklog(cuts int64) int64 { return min(cuts/2, 2000) }
+
+// awaitConfirmation calls Flush until no cut interrupts it.
+func awaitConfirmation(ctx context.Context, t *testing.T, pub *publisher.Publisher) {
+	t.Helper()
+	for {
+		err := pub.Flush(ctx)
+		if err == nil {
+			return
+		}
+		if _, isInterrupted := errors.AsType[*publisher.InterruptedError](err); !isInterrupted {
+			t.Fatal(err)
+		}
+	}
 }
 
 func startVigil(t *testing.T) string {
