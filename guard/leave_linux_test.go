@@ -283,6 +283,7 @@ func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
 	publishing.Wait()
 	resumed := r.await(connection.EventResumed, 1)
 	testenv.Must(t, nc.Flush())
+	testenv.Must(t, nc.Flush()) // nats-server may answer a PING before it counts the messages of the same read
 	varz := testenv.MustGet[*server.Varz](t)(next.Varz(nil))
 	if lost := published - varz.InMsgs; resumed.Unconfirmed.Messages != lost {
 		t.Errorf("%v unconfirmed, but the next server lacks %d messages", resumed.Unconfirmed, lost)
