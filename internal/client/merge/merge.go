@@ -291,7 +291,7 @@ func (m *Merge[M]) flush(deliver func(*M)) {
 // cannot come after a newer one of its publisher. saved counts the delivered messages that the main line never brought.
 func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 	m.dropLateCopies(m.aliveAt().Add(-Overlap / 2))
-	if m.mainLacks() && m.guessedAt.After(m.matchedAt) {
+	if m.mainLacks() && m.hasGuessedSinceMatch() {
 		m.gap.Add(Gap{From: m.guessedAt.Add(-Overlap), To: now})
 	}
 	newest, n := m.held.newestBefore(m.main.answers.DueBefore(Overlap / 2))

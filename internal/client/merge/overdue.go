@@ -58,11 +58,16 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 				}
 			}
 			m.held.take(key)
-			if !m.guessedAt.After(m.matchedAt) {
+			if !m.hasGuessedSinceMatch() {
 				m.guessedAt = at
 			}
 		}
 	}
+}
+
+// hasGuessedSinceMatch includes a guess at the time of the match, because the messages of one read have the same time.
+func (m *Merge[M]) hasGuessedSinceMatch() bool {
+	return !m.guessedAt.IsZero() && !m.guessedAt.Before(m.matchedAt)
 }
 
 // discardHeld discards the held messages that the main line will not bring. They are lost to it if it has brought all

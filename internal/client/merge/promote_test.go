@@ -171,3 +171,26 @@ func TestEchoIsNotInFlight(t *testing.T) {
 		t.Error("an equal message was dropped")
 	}
 }
+
+// The messages of one read have the same time. So a guess can be as old as the last message that both lines have brought.
+func TestGuessRightAfterAMatchHasAGap(t *testing.T) {
+	s := newScript()
+	s.onMain(on)
+	s.onSecond(on)
+	s.wait(time.Second)
+
+	s.onMain(off) // then the route to the main server is cut
+	s.onSecond(off, on)
+	guessedAt := s.now
+	s.wait(copyWait) // the second "on" now counts as a copy from the start
+	s.onSecond(300)
+	s.wait(2 * copyWait)
+
+	s.delivered = nil
+	s.Promote(s.deliver, s.now)
+	g := s.TakeGap("")
+	isReported := !g.To.IsZero() && g.From.Before(guessedAt)
+	if !slices.Contains(s.delivered, on) && !isReported {
+		t.Errorf("the failover has delivered %v, with the gap %+v", s.delivered, g)
+	}
+}
