@@ -45,6 +45,7 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 		hasEnded := m.held.get(c.last).at.Before(due.Add(-flowPause))
 		isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
 		for m.held.has(key) && (m.second.overdue.has(key) || isEarly && m.early.has(key)) {
+			h, _ := m.held.take(key)
 			owed, _ := m.second.overdue.take(key)
 			switch {
 			case owed != nil && m.missing > 0:
@@ -53,19 +54,19 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 				m.allowedMissing++
 			case hasEnded:
 				e, _ := m.early.take(key)
-				if !e.value.isEcho && at.Sub(m.subscribedAt) >= copyWait {
-					m.gap.addMessage(at, 0)
+				if !e.value.isEcho && h.at.Sub(m.subscribedAt) >= copyWait {
+					m.gap.addMessage(h.at, 0)
 				}
 			}
-			m.held.take(key)
 			if !m.hasGuessedSinceMatch() {
-				m.guessedAt = at
+				m.guessedAt = h.at
 			}
 		}
 	}
 }
 
-// hasGuessedSinceMatch includes a guess at the time of the match, because the messages of one read have the same time.
+// hasGuessedSinceMatch reports whether a dropped message may have come after the last match. Equal times count, because
+// the messages of one read have the same time.
 func (m *Merge[M]) hasGuessedSinceMatch() bool {
 	return !m.guessedAt.IsZero() && !m.guessedAt.Before(m.matchedAt)
 }

@@ -172,25 +172,41 @@ func TestEchoIsNotInFlight(t *testing.T) {
 	}
 }
 
-// The messages of one read have the same time. So a guess can be as old as the last message that both lines have brought.
-func TestGuessRightAfterAMatchHasAGap(t *testing.T) {
-	s := newScript()
-	s.onMain(on)
-	s.onSecond(on)
-	s.wait(time.Second)
+// In each script, the route to the main server is cut, and then a new "on" is mistaken for a copy from the start.
+func TestGuessAfterACutHasAGap(t *testing.T) {
+	for name, run := range map[string]func(s *script){
+		"in the same read as the last match": func(s *script) {
+			s.onSecond(on)
+			s.wait(time.Second)
+			s.onMain(off)
+			s.onSecond(off, on)
+		},
+		"together with a real copy from before the last match": func(s *script) {
+			s.wait(200 * ms)
+			s.onSecond(on)
+			s.wait(50 * ms)
+			s.onMain(off)
+			s.onSecond(off)
+			s.wait(50 * ms)
+			s.onSecond(on)
+		},
+	} {
+		s := &script{Merge: New[Key](new(Memory)), now: epoch}
+		s.Expect()
+		s.onMain(on)
+		s.Subscribed(s.now)
+		run(s)
+		arrivedAt := s.now
+		s.wait(copyWait)
+		s.onSecond(300) // shows that the main line lacks messages
+		s.wait(2 * copyWait)
 
-	s.onMain(off) // then the route to the main server is cut
-	s.onSecond(off, on)
-	guessedAt := s.now
-	s.wait(copyWait) // the second "on" now counts as a copy from the start
-	s.onSecond(300)
-	s.wait(2 * copyWait)
-
-	s.delivered = nil
-	s.Promote(s.deliver, s.now)
-	g := s.TakeGap("")
-	isReported := !g.To.IsZero() && g.From.Before(guessedAt)
-	if !slices.Contains(s.delivered, on) && !isReported {
-		t.Errorf("the failover has delivered %v, with the gap %+v", s.delivered, g)
+		s.delivered = nil
+		s.Promote(s.deliver, s.now)
+		g := s.TakeGap("")
+		isReported := !g.To.IsZero() && g.From.Before(arrivedAt)
+		if !slices.Contains(s.delivered, on) && !isReported {
+			t.Errorf("%s: the failover has delivered %v, with the gap %+v", name, s.delivered, g)
+		}
 	}
 }

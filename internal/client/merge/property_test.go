@@ -14,7 +14,7 @@ type trial struct {
 	*world
 	failure string // the first one
 
-	known        misjudgement // that this seed must show, or ""
+	known        misjudgement // the entry of this seed in knownMisjudgements, or ""
 	hasMisjudged bool
 
 	reported Gap                // the messages of this time may be missing
@@ -106,7 +106,8 @@ var faults = []struct {
 			r.publish(0)
 		}
 		if !r.await(maxRouteLag+maxLinkLag+copyWait+r.pongWait(), func() bool { return r.standing.MainBehind }) {
-			r.misjudge(cutNotSeen)
+			r.misjudge(cutSeenLate)
+			r.expectSoon("the cut is not detected", func() bool { return r.standing.MainBehind })
 		}
 		mayLeave := r.await(r.between(0, 3*MaxBehind), func() bool { return r.standing.MayLeave })
 		r.promote()
@@ -220,7 +221,8 @@ func (r *trial) join(s *server) {
 	r.standing = r.merge.Standing()
 	r.starts = append(r.starts, [2]time.Duration{beganAt - maxRouteLag - maxLinkLag, r.now + 2*maxLinkLag + startLength})
 	if !r.await(2*Overlap+flowPause+2*r.pongWait(), func() bool { return r.standing.InStep }) {
-		r.misjudge(notInStep)
+		r.misjudge(inStepLate)
+		r.expectSoon("the lines are not in step", func() bool { return r.standing.InStep })
 	}
 }
 
@@ -250,11 +252,12 @@ func (r *trial) finish() {
 	if r.second == nil {
 		return
 	}
-	if !r.standing.IsComplete() {
-		r.misjudge(notComplete)
-	}
 	if r.memory.held != 0 {
 		r.failf("the lines hold %d bytes in the end", r.memory.held)
+	}
+	if !r.standing.IsComplete() {
+		r.misjudge(incompleteAtEnd)
+		r.checkNewMessageCompletes()
 	}
 }
 
@@ -277,7 +280,10 @@ func (r *trial) checkIsMainLine() {
 }
 
 func (r *trial) checkMainWasNotBehind() {
-	if r.longestMainBehind > 0 {
+	switch {
+	case r.longestMainBehind > time.Second:
+		r.failf("the main line was behind for %v", r.longestMainBehind)
+	case r.longestMainBehind > 0:
 		r.misjudge(mainWasBehind)
 	}
 }
