@@ -269,9 +269,9 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 	return h
 }
 
-// cutsWithBacklog returns during how many of the last cuts a confirmed publisher may fall behind. It sends a backlog
+// cutsWithBacklog returns the number of final cuts during which a confirmed publisher may fall behind. It sends a backlog
 // without waiting for a PONG, so every connection is cut before it confirms anything. From then on, all cuts hit
-// the same messages. 2,000 cuts are enough to fill its buffer.
+// the same messages, and the backlog grows. The limit keeps that time far below patience.
 func cutsWithBacklog(cuts int64) int64 { return min(cuts/2, 2000) }
 
 // awaitConfirmation calls Flush until no cut interrupts it.
