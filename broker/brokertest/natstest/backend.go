@@ -1,7 +1,6 @@
 package natstest
 
 import (
-	"errors"
 	"net"
 	"time"
 
@@ -19,26 +18,6 @@ type backend struct {
 	addr     net.Addr
 	settings *settings
 	cluster  *cluster
-}
-
-// serve starts a nats-server that announces addr as its address. Clients reach it through the proxy at
-// this address, which uses InProcessConn.
-func serve(addr net.Addr, set *settings) (*server.Server, error) {
-	o, err := set.options(addr)
-	if err != nil {
-		return nil, err
-	}
-	s, err := server.NewServer(o)
-	if err != nil {
-		return nil, err
-	}
-	s.Start()
-	if !s.ReadyForConnections(readyTimeout) {
-		s.Shutdown()
-		s.WaitForShutdown()
-		return nil, errors.New("natstest: nats-server is not ready within 10 s; look at Config.Server")
-	}
-	return s, nil
 }
 
 // Cluster implements faultproxy.Member.

@@ -2,6 +2,7 @@ package natstest_test
 
 import (
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -140,6 +141,24 @@ func TestRestartAfterTheRoutePortWasTaken(t *testing.T) {
 	}
 	b.Restart(t)
 	testenv.Eventually(t, "a route", func() bool { return natstest.Server(t, b).NumRoutes() > 0 })
+}
+
+func TestRoutePortIsTakenDuringTheStart(t *testing.T) {
+	t.Parallel()
+	var once sync.Once
+	takePort := func(o *server.Options) {
+		once.Do(func() {
+			l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: o.Cluster.Port})
+			if err == nil { // otherwise it is taken already
+				t.Cleanup(func() { l.Close() })
+			}
+		})
+	}
+	for _, b := range natstest.StartCluster(t, 2, natstest.Config{JetStream: true, Server: takePort}) {
+		if s := natstest.Server(t, b); !s.JetStreamIsClustered() || s.NumRoutes() == 0 {
+			t.Errorf("%s: JetStream is clustered: %t, routes: %d", s.Name(), s.JetStreamIsClustered(), s.NumRoutes())
+		}
+	}
 }
 
 // The election of a leader takes seconds, so this test only checks that the servers start.
