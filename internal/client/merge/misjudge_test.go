@@ -7,7 +7,7 @@ const (
 	incompleteAtEnd misjudgement = "the lines are not complete in the end"
 	secondWasBehind misjudgement = "the second line was behind"
 	mainWasBehind   misjudgement = "the main line was behind, for at most a second"
-	inStepLate      misjudgement = "the lines have got in step too late"
+	inStepLate      misjudgement = "the lines were in step too late"
 	cutSeenLate     misjudgement = "the cut was not detected in time"
 )
 

@@ -58,10 +58,17 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 					m.gap.addMessage(h.at, 0)
 				}
 			}
-			if !m.hasGuessedSinceMatch() {
-				m.guessedAt = h.at
-			}
+			m.recordGuess(h.at)
 		}
+	}
+}
+
+// recordGuess keeps the earliest guess since the last match. Guesses are not made in the order of their messages.
+func (m *Merge[M]) recordGuess(arrivedAt time.Time) {
+	isSinceMatch := !arrivedAt.Before(m.matchedAt)
+	isEarliest := !m.hasGuessedSinceMatch() || arrivedAt.Before(m.guessedAt)
+	if isSinceMatch && isEarliest {
+		m.guessedAt = arrivedAt
 	}
 }
 

@@ -210,3 +210,29 @@ func TestGuessAfterACutHasAGap(t *testing.T) {
 		}
 	}
 }
+
+// Held messages are dropped key by key, so not in the order of their arrival.
+func TestGapBeginsBeforeTheEarliestGuess(t *testing.T) {
+	s := &script{Merge: New[Key](new(Memory)), now: epoch}
+	s.Expect()
+	s.onMain(on, 3)
+	s.Subscribed(s.now)
+	s.wait(200 * ms)
+	s.onSecond(on) // a real copy
+	s.wait(50 * ms)
+	s.onMain(off) // then the route to the main server is cut
+	s.onSecond(off)
+	s.wait(50 * ms)
+	s.onSecond(3)
+	earliest := s.now
+	s.now = s.now.Add(400 * ms)
+	s.onSecond(on)
+	s.wait(copyWait)
+	s.onSecond(300)
+	s.wait(2 * copyWait)
+
+	s.Promote(s.deliver, s.now)
+	if g := s.TakeGap(""); g.To.IsZero() || !g.From.Before(earliest) {
+		t.Errorf("the gap %+v does not begin before %v", g, earliest)
+	}
+}
