@@ -271,7 +271,7 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 
 // cutsWithBacklog returns the number of final cuts during which a confirmed publisher may fall behind. It sends a backlog
 // without waiting for a PONG, so every connection is cut before it confirms anything. From then on, all cuts hit
-// the same messages, and the backlog grows. The limit keeps that time far below patience.
+// the same messages, and the backlog grows. With more cuts, the wait for space in the buffer would time out.
 func cutsWithBacklog(cuts int64) int64 { return min(cuts/2, 2000) }
 
 // awaitConfirmation calls Flush until no cut interrupts it.

@@ -16,8 +16,8 @@ const maxStarts = 3
 // serve starts a nats-server that announces addr as its address. Clients reach it through the proxy at
 // this address, which uses InProcessConn.
 //
-// nats-server accepts no open listener, so another socket can take the port that join has chosen. Each
-// attempt chooses again.
+// nats-server must open its ports itself, so another socket can take the one that join has chosen. After
+// any error of a listener, serve tries again with new options.
 func serve(addr net.Addr, set *settings) (s *server.Server, err error) {
 	for range maxStarts {
 		s, err = serveOnce(addr, set)
@@ -66,8 +66,8 @@ func awaitReady(s *server.Server, log *fatalLog) error {
 	return nil
 }
 
-// fatalLog is a server.Logger that keeps only the first fatal error. nats-server has no other way to
-// say why it does not start.
+// fatalLog is a server.Logger that keeps only the first fatal error. nats-server reports the cause
+// of a failed start only in its log.
 type fatalLog struct{ first atomic.Pointer[fatalError] }
 
 func (l *fatalLog) Fatalf(format string, args ...any) {
@@ -91,5 +91,5 @@ type fatalError struct {
 	cause error // may be nil
 }
 
-func (e *fatalError) Error() string { return "natstest: nats-server does not start: " + e.text }
+func (e *fatalError) Error() string { return "natstest: nats-server did not start: " + e.text }
 func (e *fatalError) Unwrap() error { return e.cause }
