@@ -14,9 +14,6 @@ type trial struct {
 	*world
 	failure string // the first one
 
-	known        misjudgement // the entry of this seed in knownMisjudgements, or ""
-	hasMisjudged bool
-
 	reported Gap                // the messages of this time may be missing
 	isNew    bool               // the first main line has subscribed together with the second one
 	starts   [][2]time.Duration // from when and until when a message can be published during the start of a second line
@@ -106,8 +103,7 @@ var faults = []struct {
 			r.publish(0)
 		}
 		if !r.await(maxRouteLag+maxLinkLag+copyWait+r.pongWait(), func() bool { return r.standing.MainBehind }) {
-			r.misjudge(cutSeenLate)
-			r.expectSoon("the cut is not detected", func() bool { return r.standing.MainBehind })
+			r.failf("the main line is not behind")
 		}
 		mayLeave := r.await(r.between(0, 3*MaxBehind), func() bool { return r.standing.MayLeave })
 		r.promote()
@@ -154,11 +150,10 @@ func TestMergeAgainstModel(t *testing.T) {
 			failures := 0
 			for n := range seeds {
 				seed := n*100 + uint64(i)
-				r := &trial{world: newWorld(seed), known: knownMisjudgements[seed]}
+				r := &trial{world: newWorld(seed)}
 				r.begin()
 				fault.run(r)
 				r.checkForgets()
-				r.checkKnownMisjudgement()
 				if r.failure == "" {
 					continue
 				}
@@ -221,8 +216,7 @@ func (r *trial) join(s *server) {
 	r.standing = r.merge.Standing()
 	r.starts = append(r.starts, [2]time.Duration{beganAt - maxRouteLag - maxLinkLag, r.now + 2*maxLinkLag + startLength})
 	if !r.await(2*Overlap+flowPause+2*r.pongWait(), func() bool { return r.standing.InStep }) {
-		r.misjudge(inStepLate)
-		r.expectSoon("the lines are not in step", func() bool { return r.standing.InStep })
+		r.failf("the lines are not in step")
 	}
 }
 
@@ -249,15 +243,8 @@ func (r *trial) failOver() {
 func (r *trial) finish() {
 	r.endFlow()
 	r.run(12 * time.Second)
-	if r.second == nil {
-		return
-	}
-	if r.memory.held != 0 {
-		r.failf("the lines hold %d bytes in the end", r.memory.held)
-	}
-	if !r.standing.IsComplete() {
-		r.misjudge(incompleteAtEnd)
-		r.checkNewMessageCompletes()
+	if r.second != nil && (!r.standing.IsComplete() || r.memory.held != 0) {
+		r.failf("the lines are not complete in the end, or hold %d bytes", r.memory.held)
 	}
 }
 
@@ -280,18 +267,15 @@ func (r *trial) checkIsMainLine() {
 }
 
 func (r *trial) checkMainWasNotBehind() {
-	switch {
-	case r.longestMainBehind > time.Second:
+	if r.longestMainBehind > 0 {
 		r.failf("the main line was behind for %v", r.longestMainBehind)
-	case r.longestMainBehind > 0:
-		r.misjudge(mainWasBehind)
 	}
 }
 
 func (r *trial) checkNoLineWasBehind() {
 	r.checkMainWasNotBehind()
 	if r.secondWasBehind {
-		r.misjudge(secondWasBehind)
+		r.failf("the second line was behind")
 	}
 }
 
