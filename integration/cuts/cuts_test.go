@@ -122,16 +122,26 @@ func (c *cutConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
+type publishMode string
+
+const (
+	fireAndForget publishMode = "fire and forget"
+	// confirmedOnly soon has a backlog. Each connection is then cut before its first PONG, so all cuts hit the same messages.
+	confirmedOnly publishMode = "confirmed"
+	// confirmedAndFlushed has no backlog, so the server confirms messages between the cuts.
+	confirmedAndFlushed publishMode = "confirmed and flushed"
+)
+
 func TestCuts(t *testing.T) {
 	cuts := testenv.Pick[int64](40, 200, 10_000)
 	if testenv.Race {
 		cuts /= 4
 	}
 	for name, start := range map[string]func(*testing.T) string{"vigil": startVigil, "nats-server": startNATS} {
-		for mode, confirmed := range map[string]bool{"fire and forget": false, "confirmed": true} {
-			t.Run(name+"/"+mode, func(t *testing.T) {
+		for _, mode := range []publishMode{fireAndForget, confirmedOnly, confirmedAndFlushed} {
+			t.Run(name+"/"+string(mode), func(t *testing.T) {
 				t.Parallel()
-				h := record(t, start(t), confirmed, cuts)
+				h := record(t, start(t), mode, cuts)
 				for _, wrong := range h.check() {
 					t.Error(wrong)
 				}
@@ -143,7 +153,8 @@ func TestCuts(t *testing.T) {
 }
 
 // record publishes until there were enough cuts of the publisher and of a subscriber. It returns the history.
-func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
+func record(t *testing.T, url string, mode publishMode, cuts int64) *history {
+	confirmed := mode != fireAndForget
 	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
 	defer cancel()
 	var mu sync.Mutex // guards h
@@ -240,7 +251,7 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 		mu.Unlock()
 		if n%50 == 49 {
 			time.Sleep(3 * time.Millisecond) // paces the load: the test needs cuts, not messages
-			if confirmed && writers.cuts.Load() < cuts-cutsWithBacklog(cuts) {
+			if mode == confirmedAndFlushed {
 				awaitConfirmation(ctx, t, pub)
 			}
 		}
@@ -268,11 +279,6 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 	defer mu.Unlock()
 	return h
 }
-
-// cutsWithBacklog returns the number of final cuts during which a confirmed publisher may fall behind. It sends a backlog
-// without waiting for a PONG, so every connection is cut before it confirms anything. From then on, all cuts hit
-// the same messages, and the backlog grows. With more cuts, the wait for space in the buffer would time out.
-func cutsWithBacklog(cuts int64) int64 { return min(cuts/2, 2000) }
 
 // awaitConfirmation calls Flush until no cut interrupts it.
 func awaitConfirmation(ctx context.Context, t *testing.T, pub *publisher.Publisher) {
