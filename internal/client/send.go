@@ -16,6 +16,7 @@ type sender struct {
 
 	out          outQueue // messages to send
 	echo         echoProbe
+	slowStart    slowStart
 	writtenCalls int // number of calls of AwaitWritten that wait
 
 	unconfirmedTotal connection.Tally // messages that were unconfirmed when their connection was lost, for all connections
@@ -41,6 +42,10 @@ func (tx *sender) handlePong(c *conn) (ping waitingPing, loss *connection.Loss) 
 	tx.out.limit = int(c.tracker.bytesPerPing(chunkSize))
 	tx.recycle(c.out.unconfirmed.removeConfirmed(c.tracker.confirmed, c.out.current))
 	tx.requestPong()
+	if c == tx.own && tx.slowStart.isOn {
+		tx.slowStart.recordPong(c.tracker.confirmed, c.tracker.unconfirmed().Plus(tx.out.tally))
+		c.wakeWriter()
+	}
 	if c == tx.spare {
 		tx.broadcast() // for awaitReplies
 	}
@@ -89,6 +94,7 @@ type leftovers struct {
 func (tx *sender) requeue(c *conn) (left leftovers) {
 	defer tx.out.markWaiting(time.Now())
 	if tx.cfg.Resend {
+		tx.slowStart.recordLoss(c.tracker.sent, c.tracker.confirmed)
 		left.unconfirmed = c.tracker.unconfirmed()
 		if c.out.current != nil { // without the messages that were not written completely
 			left.unconfirmed = left.unconfirmed.Minus(c.out.current.countUnwritten(c.out.written))

@@ -150,6 +150,31 @@ func (q *outQueue) pushFront(c *chunk) {
 	q.tally = q.tally.Plus(c.tally)
 }
 
+// splitFirst splits the first chunk after the last message that ends within limit bytes, but not before its first message.
+// The chunk's PINGs move to the end of the queue.
+func (q *outQueue) splitFirst(limit int) {
+	cut, last := 0, 0
+	q.chunks[0].each(func(_, end int, _ *wire.Op) {
+		if cut == 0 || end <= limit {
+			cut = end
+		}
+		last = end
+	})
+	if cut == last {
+		return
+	}
+	rest := q.pop()
+	pings := rest.pings
+	first := q.newChunk()
+	first.buf = append(first.buf, rest.buf[:cut]...)
+	first.watched = append(first.watched, rest.watched...)
+	first.keep(func(int) bool { return true }) // counts the messages
+	rest.keep(func(end int) bool { return end > cut })
+	q.pushFront(rest)
+	q.pushFront(first)
+	q.pingAgain(pings)
+}
+
 // prepend puts encoded messages at the front, in chunks of the usual size. They have waited since the given time.
 func (q *outQueue) prepend(messages []byte, since time.Time) connection.Tally {
 	front := outQueue{limit: q.limit}
@@ -183,10 +208,12 @@ func (q *outQueue) recycle(c *chunk) {
 func (q *outQueue) removePings() []ping {
 	var dropped []ping
 	q.chunks = slices.DeleteFunc(q.chunks, func(c *chunk) bool {
-		dropped = append(dropped, c.pings...)
-		sizeBefore := len(c.buf)
-		c.keepUnwritten(0) // all messages, without the PINGs
-		q.size -= sizeBefore - len(c.buf)
+		if len(c.pings) > 0 {
+			dropped = append(dropped, c.pings...)
+			sizeBefore := len(c.buf)
+			c.keepUnwritten(0) // all messages, without the PINGs
+			q.size -= sizeBefore - len(c.buf)
+		}
 		return len(c.buf) == 0
 	})
 	return dropped

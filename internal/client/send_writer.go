@@ -87,6 +87,8 @@ func (w writer) nextWrite() bool {
 		case w.out.replies.size > 0:
 			w.takeChunk(&w.out.replies)
 			w.requestPing() // a spare line may be closed at any time, and no Flush sends a PING on it
+		case publishesHere && tx.slowStart.isOn:
+			w.takeSlowly()
 		case publishesHere:
 			w.takeChunk(&tx.out)
 		}
@@ -161,6 +163,18 @@ func (w writer) takeChunk(q *outQueue) {
 	if tx.out.shouldWakePublishers(tx.cfg.OutBuffer) {
 		tx.broadcast()
 	}
+}
+
+// takeSlowly takes the messages for which the slow start has space, and requests a PING after them. mu is held.
+func (w writer) takeSlowly() {
+	q := &w.tx.out
+	space := slowStartSpace(w.tracker.confirmed, w.tracker.unconfirmed())
+	if q.size == 0 || space <= 0 {
+		return
+	}
+	q.splitFirst(space)
+	w.takeChunk(q)
+	w.requestPing()
 }
 
 // recycle keeps chunks for reuse, and wakes publishers that wait for space. mu is held.
