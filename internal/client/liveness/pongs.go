@@ -31,6 +31,7 @@ const maxPrompt = time.Second
 // Answers describes the PONGs of a line. The zero value is for a line without any.
 type Answers struct {
 	Sent        time.Time     // of the last answered PING; the line has brought all that its server had at that time
+	Arrived     time.Time     // when its PONG arrived
 	PromptSince time.Time     // when the last late PONG arrived; the server's routes may still have had older messages
 	MinRTT      time.Duration // the shortest time that a PONG has taken
 }
@@ -45,6 +46,7 @@ func (a *Answers) Add(sent, now time.Time) {
 		a.PromptSince = now
 	}
 	a.Sent = sent
+	a.Arrived = now
 }
 
 // DueBefore returns the time before which each message has had the time wait to arrive on the line, or the zero time.

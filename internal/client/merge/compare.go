@@ -81,11 +81,10 @@ func (m *Merge[M]) Compare(main, second liveness.Answers) Standing {
 
 // Standing returns the result of the last Compare, with the present counts.
 func (m *Merge[M]) Standing() Standing {
-	isLongOverdue := m.second.overdue.len() == 0 || m.second.overdue.hasBefore(m.second.answers.Sent.Add(time.Nanosecond-copyWait))
 	s := Standing{
 		SubscribedAt: m.subscribedAt, InStep: m.phase >= inStep, HasMatched: !m.matchedAt.IsZero(),
-		MayLeave: m.mayLeave(), MustStay: m.missing > 0,
-		MainBehind: !m.behindSince.IsZero() || m.hasLacked(&m.main), SecondBehind: m.missing > 0 && m.hasLacked(&m.second) && isLongOverdue,
+		MayLeave: m.mayLeave(), MustStay: m.missing.count > 0,
+		MainBehind: !m.behindSince.IsZero() || m.hasLacked(&m.main), SecondBehind: m.isSecondBehind(),
 		SecondLacks: m.secondLacks(), NeedsSecondPong: m.phase >= joining && m.second.owes.hasBefore(m.aliveAt().Add(-Overlap)),
 		MainOwes: m.main.owes.len() + m.main.overdue.len(), SecondOwes: m.second.owes.len() + m.second.overdue.len() + m.early.len() + m.discarded.len(),
 	}
@@ -107,6 +106,19 @@ func (m *Merge[M]) hasLacked(l *line) bool {
 
 func (m *Merge[M]) mainLacks() bool { return m.holdsOverdue() || m.hasLacked(&m.main) && !m.hasAgreed }
 
+// isSecondBehind reports whether the second line has lacked messages for copyWait. Copies of repeated messages are overdue
+// much sooner, also in a short pause of its server.
+func (m *Merge[M]) isSecondBehind() bool {
+	if m.missing.count == 0 || !m.hasLacked(&m.second) {
+		return false
+	}
+	until := m.missing.until
+	if !m.matchedAt.After(m.second.lackedAt) {
+		until = m.second.answers.Sent
+	}
+	return until.Sub(m.missing.since) >= copyWait
+}
+
 // holdsOverdue reports whether the main line is more than Overlap late with a held message.
 func (m *Merge[M]) holdsOverdue() bool {
 	return m.held.hasBefore(moment.Max(m.main.answers.Sent, m.matchedAt).Add(-Overlap))
@@ -115,7 +127,7 @@ func (m *Merge[M]) holdsOverdue() bool {
 // secondLacks excuses the main server's last moments: it does not pass on the messages of its own publishers any more.
 func (m *Merge[M]) secondLacks() bool {
 	owed := m.owedBefore(moment.Min(m.aliveAt().Add(-Overlap), m.second.answers.DueBefore(Overlap)))
-	return owed != nil && !m.early.has(owed.key) || m.missing > 0 && m.hasLacked(&m.second)
+	return owed != nil && !m.early.has(owed.key) || m.missing.count > 0 && m.hasLacked(&m.second)
 }
 
 // owedBefore returns the second line's newest debt from before t, or nil. Echoes do not count: they may be refused.
@@ -131,7 +143,7 @@ func (m *Merge[M]) owedBefore(t time.Time) *entry[debt] {
 // mayLeave needs a held message from MaxBehind after the oldest: one foreign message must not move a client.
 func (m *Merge[M]) mayLeave() bool {
 	h, _ := m.held.newestBefore(m.main.answers.DueBefore(2 * Overlap))
-	return h != nil && h.at.Sub(m.held.oldest().at) >= MaxBehind && m.hasAgreed && m.missing == 0 && !m.secondLacks()
+	return h != nil && h.at.Sub(m.held.oldest().at) >= MaxBehind && m.hasAgreed && m.missing.count == 0 && !m.secondLacks()
 }
 
 // join decides whether the lines are in step, and whether they have agreed.
@@ -141,14 +153,15 @@ func (m *Merge[M]) join() {
 	if main.Sent.Sub(m.subscribedAt) < Overlap || !hasReadRoutes {
 		return
 	}
-	if m.startEnd.IsZero() { // the main line has brought its backlog
-		m.startEnd = moment.Max(m.subscribedAt.Add(startLength), m.deliveredAt)
+	if m.startEnd.IsZero() {
+		backlogEnd := moment.Max(m.deliveredAt, main.Arrived.Add(Overlap)) // a pause may have lasted until that PONG
+		m.startEnd = moment.Max(m.subscribedAt.Add(startLength), backlogEnd)
 	}
 	if m.hasAgreed || m.held.hasBefore(main.Sent.Add(-Overlap/2)) || m.mainLacks() || m.secondLacks() {
 		return
 	}
 	if m.phase >= inStep {
-		m.hasAgreed = !m.matchedAt.IsZero() && m.missing == 0
+		m.hasAgreed = !m.matchedAt.IsZero() && m.missing.count == 0
 		return
 	}
 	due := main.Sent.Add(-Overlap/2 - m.second.answers.MinRTT)

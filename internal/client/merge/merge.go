@@ -77,12 +77,26 @@ type pair struct {
 	droppedAt    time.Time // when a message of the main line was last treated as a late copy
 	dropped      Key       // its key
 
-	passedBefore   uint64 // the number before which held messages are passed over
-	lostBefore     uint64 // the same, for those after which the main line has brought all for Overlap
-	backlogBefore  uint64 // the same, for those that may have waited in a route since before the second line began
-	missing        int    // the copies that the second line has never brought, also forgotten ones
-	allowedMissing int    // the number of missing copies that the start can explain
-	hasAgreed      bool   // both lines have brought the same messages, at least one
+	passedBefore  uint64 // the number before which held messages are passed over
+	lostBefore    uint64 // the same, for those after which the main line has brought all for Overlap
+	backlogBefore uint64 // the same, for those that may have waited in a route since before the second line began
+
+	missing   missingCopies
+	allowed   allowance
+	hasAgreed bool // both lines have brought the same messages, at least one
+}
+
+// missingCopies describes the copies that the second line has never brought, also forgotten ones.
+type missingCopies struct {
+	count int
+	since time.Time // from when the line has lacked copies without a break
+	until time.Time // when the latest one became overdue
+}
+
+// allowance has the differences between the lines that their start can explain.
+type allowance struct {
+	missing int // copies that the second line owes, and never brings
+	extra   int // copies that it brings, and does not owe
 }
 
 // New returns a merge without a second line. It counts its held messages in memory.
@@ -95,7 +109,9 @@ func (m *Merge[M]) Expect() { m.phase = max(m.phase, expected) }
 // Subscribed is called when the second server has confirmed the subscription.
 func (m *Merge[M]) Subscribed(now time.Time) {
 	if m.phase == expected {
-		m.phase, m.subscribedAt, m.allowedMissing = joining, now, m.early.len()
+		m.phase = joining
+		m.subscribedAt = now
+		m.allowed = allowance{missing: m.early.len(), extra: m.early.len()}
 	}
 }
 
@@ -123,6 +139,7 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 		m.passedBefore, m.matchedAt = max(m.passedBefore, n), moment.Max(m.matchedAt, held.at)
 		if m.isStart(held.at) { // it may only be equal
 			m.addEarly(key, debt{isRepeated: true}, now)
+			m.allowed.extra++
 		}
 	} else {
 		m.oweSecond(key, d, now)
@@ -157,10 +174,14 @@ func (m *Merge[M]) oweSecond(key Key, d debt, now time.Time) {
 	if m.phase != alone && m.isStart(now) {
 		m.addEarly(key, d, now)
 	}
+	if m.phase == expected {
+		m.allowed.extra++
+	}
 }
 
 func (m *Merge[M]) addEarly(key Key, d debt, at time.Time) {
-	*m.early.add(key, 0, at), m.allowedMissing = d, m.allowedMissing+1
+	*m.early.add(key, 0, at) = d
+	m.allowed.missing++
 }
 
 // FromSecond handles a message of the second line, and reports whether to deliver it. If hold is not nil, the caller
@@ -171,6 +192,9 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 	}
 	owed, _ := m.second.owes.take(key)
 	if owed != nil {
+		if m.isStart(now) { // it may only be equal, and older than the subscription
+			m.allowed.extra++
+		}
 		if !owed.value.isEcho {
 			m.markBacklog(m.held.next, owed.value, now.Sub(owed.at))
 			m.passedBefore, m.matchedAt = m.held.next, now
@@ -204,11 +228,16 @@ func (m *Merge[M]) markBacklog(n uint64, d debt, lag time.Duration) {
 // admit reports whether the second line delivers a message in place of the main one.
 func (m *Merge[M]) admit(key Key, at time.Time) bool {
 	isEarly := m.phase == expected || at.Sub(m.subscribedAt) < copyWait
-	isCopy := m.takeLateCopy(&m.second.overdue, key, at) || isEarly && m.takeLateCopy(&m.early, key, at)
-	if !isCopy {
-		*m.main.owes.add(key, 0, at) = m.newDebt(key)
+	if m.takeLateCopy(&m.second.overdue, key, at) {
+		m.recordLateCopy()
+		return false
 	}
-	return !isCopy
+	if isEarly && m.takeLateCopy(&m.early, key, at) {
+		m.addEarly(key, debt{isRepeated: true}, at) // it may only be equal, and the second line must not owe it then
+		return false
+	}
+	*m.main.owes.add(key, 0, at) = m.newDebt(key)
+	return true
 }
 
 // newDebt is called for each delivered message.

@@ -19,47 +19,85 @@ func (m *Merge[M]) ageSecond() {
 		if !e.at.Before(moment.Min(m.main.answers.DueBefore(wait), m.second.answers.DueBefore(wait))) {
 			return
 		}
+		overdueAt := e.at.Add(wait)
 		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
 			*m.second.overdue.add(e.key, 0, e.at) = e.value
 			discarded, _ := m.discarded.take(e.key)
 			switch {
 			case e.value.isEcho, discarded != nil:
-			case m.allowedMissing > 0 && m.early.has(e.key):
-				m.allowedMissing--
+			case m.allowed.missing > 0 && m.early.has(e.key):
+				m.allowed.missing--
 			default:
-				m.missing, m.second.lackedAt = m.missing+1, e.at
+				m.recordMissing(e.at, overdueAt)
 			}
 		}
 	}
 }
 
+// recordMissing counts a copy that the second line has not brought in time.
+func (m *Merge[M]) recordMissing(deliveredAt, overdueAt time.Time) {
+	if m.missing.count == 0 || !m.hasLacked(&m.second) {
+		m.missing.since = deliveredAt
+	}
+	m.missing.count++
+	m.missing.until = moment.Max(m.missing.until, overdueAt)
+	m.second.lackedAt = deliveredAt
+}
+
 // dropLateCopies drops held messages from before due that the second line has owed. They are not new messages with equal
 // content, because the main line would have brought those, too.
 func (m *Merge[M]) dropLateCopies(due time.Time) {
-	for before := -1; m.held.hasBefore(due) && m.held.len() != before; {
-		before = m.held.len()
-		key, at := m.held.oldest().key, m.held.oldest().at
-		// While equal messages flow, a stalled route to the main server is more likely than a copy from the start.
-		c, _ := m.held.find(key)
-		early, isEarly := m.early.find(key)
-		hasEnded := m.held.get(c.last).at.Before(due.Add(-flowPause))
-		isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
-		for m.held.has(key) && (m.second.overdue.has(key) || isEarly && m.early.has(key)) {
-			h, _ := m.held.take(key)
-			owed, _ := m.second.overdue.take(key)
-			switch {
-			case owed != nil && m.missing > 0:
-				m.missing--
-			case owed != nil:
-				m.allowedMissing++
-			case hasEnded:
-				e, _ := m.early.take(key)
-				if !e.value.isEcho && h.at.Sub(m.subscribedAt) >= copyWait {
-					m.gap.addMessage(h.at, 0)
-				}
-			}
-			m.recordGuess(h.at)
+	for n := m.held.first; n < m.held.next; n = max(n+1, m.held.first) {
+		h := m.held.get(n)
+		if h.isRemoved {
+			continue
 		}
+		// A message that stays ends the search, except at the start: the main line may never bring such a message.
+		isBlocked := n > m.held.first && !m.isStart(h.at.Add(-Overlap))
+		if isBlocked || !h.at.Before(due) {
+			return
+		}
+		m.dropCopiesOf(h.key, h.at, due)
+	}
+}
+
+// dropCopiesOf is dropLateCopies for the messages with one key. The oldest of them has arrived at the time at.
+func (m *Merge[M]) dropCopiesOf(key Key, at, due time.Time) {
+	// While equal messages flow, a stalled route to the main server is more likely than a copy from the start.
+	c, _ := m.held.find(key)
+	early, isEarly := m.early.find(key)
+	hasEnded := m.held.get(c.last).at.Before(due.Add(-flowPause))
+	isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
+	for c, ok := m.held.find(key); ok; c, ok = m.held.find(key) {
+		arrivedAt := m.held.get(c.first).at
+		switch {
+		case m.second.overdue.has(key):
+			m.second.overdue.take(key)
+			m.recordLateCopy()
+		case !isEarly || !m.early.has(key):
+			return
+		case !hasEnded: // the count of equal messages begins again, and the main line may still bring this one
+			m.allowed.missing++
+		case m.allowed.extra == 0:
+			return
+		default:
+			m.allowed.extra--
+			e, _ := m.early.take(key)
+			if !e.value.isEcho && arrivedAt.Sub(m.subscribedAt) >= copyWait {
+				m.gap.addMessage(arrivedAt, 0)
+			}
+		}
+		m.held.take(key)
+		m.recordGuess(arrivedAt)
+	}
+}
+
+// recordLateCopy is called when the second line has brought an overdue copy. It takes back the count of ageSecond.
+func (m *Merge[M]) recordLateCopy() {
+	if m.missing.count > 0 {
+		m.missing.count--
+	} else {
+		m.allowed.missing++
 	}
 }
 
@@ -82,7 +120,8 @@ func (m *Merge[M]) hasGuessedSinceMatch() bool {
 // later ones for a while: a route that was only stalled would have held some of those back, too.
 func (m *Merge[M]) discardHeld() {
 	main := m.main.answers
-	if h, n := m.held.newestBefore(moment.Min(m.subscribedAt.Add(startLength), main.DueBefore(flowPause))); h != nil && (n < m.passedBefore || n+1 == m.held.next) {
+	dueFromStart := moment.Min(m.subscribedAt.Add(startLength), main.DueBefore(flowPause))
+	if h, n := m.held.newestBefore(dueFromStart); h != nil && (n < m.passedBefore || m.held.isNewest(n)) {
 		m.discardBefore(n + 1)
 	}
 	if h, n := m.held.newestBefore(main.DueBefore(Overlap / 2)); h != nil {
@@ -90,7 +129,7 @@ func (m *Merge[M]) discardHeld() {
 			m.lostBefore = n + 1
 		}
 		maxHold := MaxBehind
-		if m.hasAgreed && m.missing == 0 { // the client may still change to the second line
+		if m.hasAgreed && m.missing.count == 0 { // the client may still change to the second line
 			maxHold = routeLife
 		}
 		isPassedOver := n < m.passedBefore && h.at.Before(main.DueBefore(copyWait))
@@ -100,9 +139,27 @@ func (m *Merge[M]) discardHeld() {
 	}
 	if !m.held.hasBefore(main.DueBefore(copyWait)) {
 		m.behindSince = time.Time{}
-	} else if m.behindSince.IsZero() {
+	} else if m.behindSince.IsZero() && !m.mayHoldOnlyCopies() {
 		m.behindSince = m.held.oldest().at
 	}
+}
+
+// mayHoldOnlyCopies reports whether all held messages may be late copies. dropLateCopies drops equal ones only after their
+// flow has ended, and a stalled route to the second server can hide that end. So the main line gets a second copyWait.
+func (m *Merge[M]) mayHoldOnlyCopies() bool {
+	if m.held.hasBefore(m.main.answers.DueBefore(2 * copyWait)) {
+		return false
+	}
+	for n := m.held.first; n < m.held.next; n++ {
+		h := m.held.get(n)
+		if equal, _ := m.held.find(h.key); h.isRemoved || equal.first != n {
+			continue
+		}
+		if m.held.count(h.key) > m.early.count(h.key)+m.second.overdue.count(h.key) {
+			return false
+		}
+	}
+	return true
 }
 
 // discardPassed is called when a main line that lacks messages has ended. It discards the held messages that could come
@@ -111,7 +168,7 @@ func (m *Merge[M]) discardHeld() {
 // Any message on a slower route is passed over for a moment. So the latest ones stay if the main line lacks only messages
 // from the start, or from a route that has been back for a while.
 func (m *Merge[M]) discardPassed() {
-	if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.missing+m.second.owes.len() > 0 {
+	if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.missing.count+m.second.owes.len() > 0 {
 		m.passedBefore = max(m.passedBefore, n+1) // the second line does not show the place of the last messages
 	}
 	hasNeverAgreed, explainedBefore := m.hasLacked(&m.main) && !m.hasAgreed, m.lostBefore

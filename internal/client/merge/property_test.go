@@ -149,17 +149,12 @@ func TestMergeAgainstModel(t *testing.T) {
 		t.Run(fault.name, func(t *testing.T) {
 			failures := 0
 			for n := range seeds {
-				seed := n*100 + uint64(i)
-				r := &trial{world: newWorld(seed)}
-				r.begin()
-				fault.run(r)
-				r.checkForgets()
-				if r.failure == "" {
+				failure := runTrial(n*100 + uint64(i))
+				if failure == "" {
 					continue
 				}
 				if failures++; failures <= 3 {
-					t.Errorf("seed %d (%d publishers, %d keys, gap %v, new %t, NoEcho %t): %s",
-						seed, r.publishers, r.keys, r.gap, r.isNew, r.noEcho, r.failure)
+					t.Error(failure)
 				}
 			}
 			if failures > 0 {
@@ -167,6 +162,40 @@ func TestMergeAgainstModel(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The model reaches these cases about once in 10,000 seeds.
+func TestRareSeedsOfTheModel(t *testing.T) {
+	for name, seeds := range map[string][]uint64{
+		"a doubt drops a new message that is equal to one from the start": {207502, 518102, 698602, 953002, 979702},
+		"a doubt drops a new message that is equal to an overdue one":     {1926402},
+		"equal messages are dropped before the main line's backlog":       {2560002},
+		"equal messages look overdue in a short pause":                    {289403, 596903, 990903},
+		"a stalled route hides the end of equal messages":                 {329405, 867005},
+		"the main line's backlog follows its PONG":                        {169211, 268611, 636211, 690911, 919311, 942011},
+		"a message that never comes is held before a copy":                {107311, 327306},
+		"the start explains fewer copies than it had messages":            {366708},
+		"the start explains a copy of a message that both lines brought":  {1152301, 1624202, 2036305, 2233002},
+	} {
+		for _, seed := range seeds {
+			if failure := runTrial(seed); failure != "" {
+				t.Errorf("%s: %s", name, failure)
+			}
+		}
+	}
+}
+
+// runTrial returns the first failure of a seed, or "". The last two digits of the seed select the fault.
+func runTrial(seed uint64) string {
+	r := &trial{world: newWorld(seed)}
+	r.begin()
+	faults[seed%100].run(r)
+	r.checkForgets()
+	if r.failure == "" {
+		return ""
+	}
+	return fmt.Sprintf("seed %d (%d publishers, %d keys, gap %v, new %t, NoEcho %t): %s",
+		seed, r.publishers, r.keys, r.gap, r.isNew, r.noEcho, r.failure)
 }
 
 func (r *trial) failf(format string, args ...any) {

@@ -49,6 +49,16 @@ func (q *queue[V]) newestBefore(t time.Time) (*entry[V], uint64) {
 	return nil, 0
 }
 
+// isNewest reports whether all entries after the number n are removed.
+func (q *queue[V]) isNewest(n uint64) bool {
+	for n++; n < q.next; n++ {
+		if !q.get(n).isRemoved {
+			return false
+		}
+	}
+	return true
+}
+
 // add appends an entry, and returns the place for its value. That may still have the value of an earlier entry.
 func (q *queue[V]) add(key Key, size int, now time.Time) *V {
 	if q.len() == len(q.ring) {
@@ -93,6 +103,19 @@ func (q *queue[V]) find(key Key) (c chain, ok bool) {
 func (q *queue[V]) has(key Key) bool {
 	_, ok := q.find(key)
 	return ok
+}
+
+// count returns the number of entries with a key. It visits each of them.
+func (q *queue[V]) count(key Key) int {
+	c, ok := q.find(key)
+	if !ok {
+		return 0
+	}
+	count := 1
+	for n := c.first; n != c.last; n = q.get(n).nextEqual {
+		count++
+	}
+	return count
 }
 
 // take removes the oldest entry with a key. It returns that entry, which is valid until the next add, or nil. To remove
