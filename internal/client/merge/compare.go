@@ -106,17 +106,11 @@ func (m *Merge[M]) hasLacked(l *line) bool {
 
 func (m *Merge[M]) mainLacks() bool { return m.holdsOverdue() || m.hasLacked(&m.main) && !m.hasAgreed }
 
-// isSecondBehind reports whether the second line has lacked messages for copyWait. Copies of repeated messages are overdue
-// much sooner, also in a short pause of its server.
+// isSecondBehind reports whether the second line has lacked a message for copyWait. The copy of a repeated message is late
+// much sooner, even in a short pause of the server.
 func (m *Merge[M]) isSecondBehind() bool {
-	if m.missing.count == 0 || !m.hasLacked(&m.second) {
-		return false
-	}
-	until := m.missing.until
-	if !m.matchedAt.After(m.second.lackedAt) {
-		until = m.second.answers.Sent
-	}
-	return until.Sub(m.missing.since) >= copyWait
+	isLongLate := m.missing.late > 0 && m.second.answers.Sent.Sub(m.missing.since) >= copyWait
+	return isLongLate && m.hasLacked(&m.second)
 }
 
 // holdsOverdue reports whether the main line is more than Overlap late with a held message.
@@ -154,7 +148,7 @@ func (m *Merge[M]) join() {
 		return
 	}
 	if m.startEnd.IsZero() {
-		backlogEnd := moment.Max(m.deliveredAt, main.Arrived.Add(Overlap)) // a pause may have lasted until that PONG
+		backlogEnd := moment.Max(m.deliveredAt, main.Arrived.Add(Overlap)) // a pause may have lasted until the last PONG
 		m.startEnd = moment.Max(m.subscribedAt.Add(startLength), backlogEnd)
 	}
 	if m.hasAgreed || m.held.hasBefore(main.Sent.Add(-Overlap/2)) || m.mainLacks() || m.secondLacks() {

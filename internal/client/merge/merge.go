@@ -89,8 +89,9 @@ type pair struct {
 // missingCopies describes the copies that the second line has never brought, also forgotten ones.
 type missingCopies struct {
 	count int
-	since time.Time // from when the line has lacked copies without a break
-	until time.Time // when the latest one became overdue
+	// late counts the recent ones whose own time was over. ageSecond also stops waiting for newer equal messages.
+	late  int
+	since time.Time // when the first of the late ones was delivered
 }
 
 // allowance has the differences between the lines that their start can explain.
@@ -174,7 +175,7 @@ func (m *Merge[M]) oweSecond(key Key, d debt, now time.Time) {
 	if m.phase != alone && m.isStart(now) {
 		m.addEarly(key, d, now)
 	}
-	if m.phase == expected {
+	if m.phase == expected { // for a Promote before Subscribed
 		m.allowed.extra++
 	}
 }
@@ -192,7 +193,7 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 	}
 	owed, _ := m.second.owes.take(key)
 	if owed != nil {
-		if m.isStart(now) { // it may only be equal, and older than the subscription
+		if m.isStart(now) { // this may be an older equal message, and the copy may follow
 			m.allowed.extra++
 		}
 		if !owed.value.isEcho {
@@ -228,16 +229,32 @@ func (m *Merge[M]) markBacklog(n uint64, d debt, lag time.Duration) {
 // admit reports whether the second line delivers a message in place of the main one.
 func (m *Merge[M]) admit(key Key, at time.Time) bool {
 	isEarly := m.phase == expected || at.Sub(m.subscribedAt) < copyWait
-	if m.takeLateCopy(&m.second.overdue, key, at) {
+	isCopy := m.takeOverdueCopy(key, at) || isEarly && m.takeEarlyCopy(key, at)
+	if !isCopy {
+		*m.main.owes.add(key, 0, at) = m.newDebt(key)
+	}
+	return !isCopy
+}
+
+// takeOverdueCopy is takeLateCopy for the overdue copies of the second line.
+func (m *Merge[M]) takeOverdueCopy(key Key, at time.Time) bool {
+	isEcho := hasEcho(&m.second.overdue, key)
+	isCopy := m.takeLateCopy(&m.second.overdue, key, at)
+	if isCopy && !isEcho {
 		m.recordLateCopy()
-		return false
 	}
-	if isEarly && m.takeLateCopy(&m.early, key, at) {
-		m.addEarly(key, debt{isRepeated: true}, at) // it may only be equal, and the second line must not owe it then
-		return false
+	return isCopy
+}
+
+// takeEarlyCopy is takeLateCopy for the messages from the start. If the guess is wrong, the main line still brings the
+// message, and no copy follows. That must not count as missing.
+func (m *Merge[M]) takeEarlyCopy(key Key, at time.Time) bool {
+	isEcho := hasEcho(&m.early, key)
+	isCopy := m.takeLateCopy(&m.early, key, at)
+	if isCopy && !isEcho {
+		m.addEarly(key, debt{isRepeated: true}, at)
 	}
-	*m.main.owes.add(key, 0, at) = m.newDebt(key)
-	return true
+	return isCopy
 }
 
 // newDebt is called for each delivered message.

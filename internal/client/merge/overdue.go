@@ -16,10 +16,10 @@ func (m *Merge[M]) ageSecond() {
 		if e.value.isRepeated {
 			wait = Overlap
 		}
-		if !e.at.Before(moment.Min(m.main.answers.DueBefore(wait), m.second.answers.DueBefore(wait))) {
+		due := moment.Min(m.main.answers.DueBefore(wait), m.second.answers.DueBefore(wait))
+		if !e.at.Before(due) {
 			return
 		}
-		overdueAt := e.at.Add(wait)
 		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
 			*m.second.overdue.add(e.key, 0, e.at) = e.value
 			discarded, _ := m.discarded.take(e.key)
@@ -28,57 +28,76 @@ func (m *Merge[M]) ageSecond() {
 			case m.allowed.missing > 0 && m.early.has(e.key):
 				m.allowed.missing--
 			default:
-				m.recordMissing(e.at, overdueAt)
+				m.recordMissing(e.at, due)
 			}
 		}
 	}
 }
 
-// recordMissing counts a copy that the second line has not brought in time.
-func (m *Merge[M]) recordMissing(deliveredAt, overdueAt time.Time) {
-	if m.missing.count == 0 || !m.hasLacked(&m.second) {
+// recordMissing counts a copy for which the merge has stopped waiting. Copies of messages from before due are late.
+func (m *Merge[M]) recordMissing(deliveredAt, due time.Time) {
+	if m.missing.late == 0 || !m.hasLacked(&m.second) {
+		m.missing.late = 0
 		m.missing.since = deliveredAt
 	}
+	if deliveredAt.Before(due) {
+		m.missing.late++
+	}
 	m.missing.count++
-	m.missing.until = moment.Max(m.missing.until, overdueAt)
 	m.second.lackedAt = deliveredAt
+}
+
+// recordLateCopy is called when the second line has brought an overdue copy that is not an echo. Equal messages take each
+// other's places, so the copy lowers the count of missing ones, even if the start has explained it.
+func (m *Merge[M]) recordLateCopy() {
+	m.missing.late = max(m.missing.late-1, 0)
+	if m.missing.count > 0 {
+		m.missing.count--
+	} else {
+		m.allowed.missing++
+	}
 }
 
 // dropLateCopies drops held messages from before due that the second line has owed. They are not new messages with equal
 // content, because the main line would have brought those, too.
+//
+// The search ends at the first message that stays, unless discardHeld will discard that message as one from the start.
 func (m *Merge[M]) dropLateCopies(due time.Time) {
 	for n := m.held.first; n < m.held.next; n = max(n+1, m.held.first) {
 		h := m.held.get(n)
 		if h.isRemoved {
 			continue
 		}
-		// A message that stays ends the search, except at the start: the main line may never bring such a message.
-		isBlocked := n > m.held.first && !m.isStart(h.at.Add(-Overlap))
-		if isBlocked || !h.at.Before(due) {
+		if !h.at.Before(due) {
 			return
 		}
-		m.dropCopiesOf(h.key, h.at, due)
+		m.dropCopiesOf(h.key, due)
+		isPassedAtStart := n < m.passedBefore && h.at.Sub(m.subscribedAt) < startLength
+		if !h.isRemoved && !isPassedAtStart {
+			return
+		}
 	}
 }
 
-// dropCopiesOf is dropLateCopies for the messages with one key. The oldest of them has arrived at the time at.
-func (m *Merge[M]) dropCopiesOf(key Key, at, due time.Time) {
+// dropCopiesOf is dropLateCopies for the held messages with one key.
+func (m *Merge[M]) dropCopiesOf(key Key, due time.Time) {
 	// While equal messages flow, a stalled route to the main server is more likely than a copy from the start.
-	c, _ := m.held.find(key)
-	early, isEarly := m.early.find(key)
-	hasEnded := m.held.get(c.last).at.Before(due.Add(-flowPause))
-	isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
+	equal, _ := m.held.find(key)
+	hasEnded := m.held.get(equal.last).at.Before(due.Add(-flowPause))
+	isNearStart := m.isStart(m.held.get(equal.first).at.Add(-Overlap))
+	mayBeEarly := hasEnded || isNearStart || hasEcho(&m.early, key)
 	for c, ok := m.held.find(key); ok; c, ok = m.held.find(key) {
 		arrivedAt := m.held.get(c.first).at
 		switch {
 		case m.second.overdue.has(key):
-			m.second.overdue.take(key)
-			m.recordLateCopy()
-		case !isEarly || !m.early.has(key):
+			if owed, _ := m.second.overdue.take(key); !owed.value.isEcho {
+				m.recordLateCopy()
+			}
+		case !mayBeEarly || !m.early.has(key):
 			return
-		case !hasEnded: // the count of equal messages begins again, and the main line may still bring this one
-			m.allowed.missing++
-		case m.allowed.extra == 0:
+		case !hasEnded:
+			m.allowed.missing++ // if the message is new, the main line brings it, and no copy follows
+		case m.allowed.extra == 0: // the start cannot have left another copy
 			return
 		default:
 			m.allowed.extra--
@@ -92,13 +111,10 @@ func (m *Merge[M]) dropCopiesOf(key Key, at, due time.Time) {
 	}
 }
 
-// recordLateCopy is called when the second line has brought an overdue copy. It takes back the count of ageSecond.
-func (m *Merge[M]) recordLateCopy() {
-	if m.missing.count > 0 {
-		m.missing.count--
-	} else {
-		m.allowed.missing++
-	}
+// hasEcho reports whether the oldest debt with a key is an echo.
+func hasEcho(q *queue[debt], key Key) bool {
+	c, ok := q.find(key)
+	return ok && q.get(c.first).value.isEcho
 }
 
 // recordGuess keeps the earliest guess since the last match. Guesses are not made in the order of their messages.
@@ -121,7 +137,7 @@ func (m *Merge[M]) hasGuessedSinceMatch() bool {
 func (m *Merge[M]) discardHeld() {
 	main := m.main.answers
 	dueFromStart := moment.Min(m.subscribedAt.Add(startLength), main.DueBefore(flowPause))
-	if h, n := m.held.newestBefore(dueFromStart); h != nil && (n < m.passedBefore || m.held.isNewest(n)) {
+	if h, n := m.held.newestBefore(dueFromStart); h != nil && (n < m.passedBefore || n+1 == m.held.next) {
 		m.discardBefore(n + 1)
 	}
 	if h, n := m.held.newestBefore(main.DueBefore(Overlap / 2)); h != nil {
@@ -145,7 +161,7 @@ func (m *Merge[M]) discardHeld() {
 }
 
 // mayHoldOnlyCopies reports whether all held messages may be late copies. dropLateCopies drops equal ones only after their
-// flow has ended, and a stalled route to the second server can hide that end. So the main line gets a second copyWait.
+// flow has ended, and a stalled route to the second server can hide that end. So the main line gets twice the time.
 func (m *Merge[M]) mayHoldOnlyCopies() bool {
 	if m.held.hasBefore(m.main.answers.DueBefore(2 * copyWait)) {
 		return false

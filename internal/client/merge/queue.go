@@ -49,16 +49,6 @@ func (q *queue[V]) newestBefore(t time.Time) (*entry[V], uint64) {
 	return nil, 0
 }
 
-// isNewest reports whether all entries after the number n are removed.
-func (q *queue[V]) isNewest(n uint64) bool {
-	for n++; n < q.next; n++ {
-		if !q.get(n).isRemoved {
-			return false
-		}
-	}
-	return true
-}
-
 // add appends an entry, and returns the place for its value. That may still have the value of an earlier entry.
 func (q *queue[V]) add(key Key, size int, now time.Time) *V {
 	if q.len() == len(q.ring) {

@@ -392,3 +392,56 @@ func TestLateCopyOnBothLines(t *testing.T) {
 		t.Error("the message was delivered twice")
 	}
 }
+
+// The route of one publisher is cut. Its message repeats, but less often than the merge forgets a lack.
+func TestRareEqualMessageShowsThatTheSecondLineIsBehind(t *testing.T) {
+	s := newAgreed()
+	s.onMain(on)
+	s.onSecond(on)
+	for range 3 {
+		s.flow(2*time.Second, s.onMain, s.onSecond)
+		s.onMain(on)
+		s.flow(3*time.Second, s.onMain, s.onSecond)
+		if got := s.Standing(); !got.SecondBehind {
+			t.Fatalf("got %+v", got)
+		}
+	}
+}
+
+// A route to the main server fails at the start. The second message is only equal to an earlier one.
+func TestCopyDoesNotHideAnOlderHeldMessage(t *testing.T) {
+	s := &script{Merge: New[Key](new(Memory)), now: epoch}
+	s.Expect()
+	s.onMain(on)
+	s.Subscribed(s.now)
+	s.wait(300 * ms)
+	s.onSecond(off)
+	s.wait(300 * ms)
+	s.onSecond(on)
+	s.wait(3 * time.Second)
+	if got := s.Standing(); !got.MainBehind {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestEqualEchoesFromTheStartAreDropped(t *testing.T) {
+	s := &script{Merge: New[Key](new(Memory)), now: epoch}
+	s.Expect()
+	s.Published(on, true, s.now)
+	s.Published(on, true, s.now)
+	s.Subscribed(s.now)
+	s.onSecond(on, on)
+	s.checkFailover(t, nil, nil)
+}
+
+func TestLateEchoDoesNotReplaceAMissingCopy(t *testing.T) {
+	s := newAgreed()
+	s.Published(on, true, s.now)
+	s.onMain(off)
+	s.wait(3 * time.Second)
+	s.onSecond(on)
+	s.wait(500 * ms)
+	if got := s.Standing(); !got.SecondBehind || !got.MustStay {
+		t.Errorf("got %+v", got)
+	}
+}
