@@ -126,7 +126,7 @@ type publishMode string
 
 const (
 	fireAndForget publishMode = "fire and forget"
-	// confirmedOnly soon has a backlog. Only the slow start then gets a PONG before a cut.
+	// confirmedOnly soon has a backlog. A PONG then arrives before the cut only in a slow start.
 	confirmedOnly publishMode = "confirmed"
 	// confirmedAndFlushed has no backlog, so the server confirms messages between the cuts.
 	confirmedAndFlushed publishMode = "confirmed and flushed"

@@ -83,7 +83,7 @@
 //	send_writer            writes to the socket
 //	send_pongtracker *     which messages a PONG has confirmed
 //	send_unconfirmed *     messages that were sent and are not confirmed
-//	send_slowstart *       how much may be sent after a connection on which no message was confirmed
+//	send_slowstart *       how much may be sent after connections on which no message was confirmed
 //	send_drop              drops queued messages that are too old, or that the server does not support
 //	send_replies           answers on the spare line while it delivers
 //	send_overdue           decides when the answer to a request is overdue

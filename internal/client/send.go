@@ -42,7 +42,7 @@ func (tx *sender) handlePong(c *conn) (ping waitingPing, loss *connection.Loss) 
 	tx.out.limit = int(c.tracker.bytesPerPing(chunkSize))
 	tx.recycle(c.out.unconfirmed.removeConfirmed(c.tracker.confirmed, c.out.current))
 	tx.requestPong()
-	if c == tx.own && tx.slowStart.isOn {
+	if c == tx.own && tx.slowStart.isOn() {
 		tx.slowStart.recordPong(c.tracker.confirmed, c.tracker.unconfirmed().Plus(tx.out.tally))
 		c.wakeWriter()
 	}

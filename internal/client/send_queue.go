@@ -150,8 +150,8 @@ func (q *outQueue) pushFront(c *chunk) {
 	q.tally = q.tally.Plus(c.tally)
 }
 
-// splitFirst splits the first chunk after the last message that ends within limit bytes, but not before its first message.
-// The chunk's PINGs move to the end of the queue.
+// splitFirst splits the first chunk, so that the first part has at most limit bytes, or only one message. The PINGs of a
+// chunk that is split move to the end of the queue.
 func (q *outQueue) splitFirst(limit int) {
 	cut, last := 0, 0
 	q.chunks[0].each(func(_, end int, _ *wire.Op) {

@@ -80,31 +80,40 @@ func TestResendProgressesIfAllConnectionsEndEarly(t *testing.T) {
 func TestSlowStartCostsFewRoundTrips(t *testing.T) {
 	const rtt = 100 * time.Millisecond
 	for _, c := range []struct {
-		name               string
-		confirmed, backlog int // messages of the first connection
-		roundTrips         time.Duration
+		name       string
+		confirmed  []int // messages of each lost connection
+		backlog    int
+		roundTrips time.Duration
 	}{
-		{"a message was confirmed", 1, 2000, 1},
-		{"one message is left", 0, 1, 2}, // the PING of the Flush waits for the first PONG
-		{"the backlog is short", 0, 8, 4},
-		{"the backlog is long", 0, 2000, 12},
+		{"one loss", []int{0}, 2000, 1},
+		{"a message was confirmed in between", []int{0, 1, 0}, 100, 1},
+		{"one message is left", []int{0, 0}, 1, 2}, // the PING of the Flush waits for the first PONG
+		{"the backlog is short", []int{0, 0}, 8, 4},
+		{"the backlog is long", []int{0, 0}, 2000, 12},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bubble(t, Config{KeepUnconfirmed: 1 << 20, Resend: true}, func(r *rig) {
 				r.net.SetBuffer(1 << 20)
-				r.publish(numbered(c.confirmed)...)
-				r.flush()
-				r.peer.conn(0).set(true, false)
-				for _, payload := range numbered(c.backlog) {
-					r.publish(payload)
-					synctest.Wait() // each message gets a chunk of its own
-				}
 				r.net.Delay(address, rtt/2)
-				r.peer.conn(0).nc.Close()
-				for r.client.Stats().Reconnects == 0 {
-					time.Sleep(time.Millisecond)
+				for i, confirmed := range c.confirmed {
+					if confirmed > 0 {
+						r.publish(numbered(confirmed)...)
+						r.flush()
+					}
+					lost := r.peer.inUse()
+					lost.set(true, false)
+					if r.client.Status().Unconfirmed.Messages == 0 {
+						for _, payload := range numbered(c.backlog) {
+							r.publish(payload)
+							synctest.Wait() // each message gets a chunk of its own
+						}
+					}
+					lost.nc.Close()
+					for int(r.client.Stats().Reconnects) == i {
+						time.Sleep(time.Millisecond)
+					}
+					synctest.Wait()
 				}
-				synctest.Wait()
 
 				began := time.Now()
 				r.flush()

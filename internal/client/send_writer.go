@@ -87,7 +87,7 @@ func (w writer) nextWrite() bool {
 		case w.out.replies.size > 0:
 			w.takeChunk(&w.out.replies)
 			w.requestPing() // a spare line may be closed at any time, and no Flush sends a PING on it
-		case publishesHere && tx.slowStart.isOn:
+		case publishesHere && tx.slowStart.isOn():
 			w.takeSlowly()
 		case publishesHere:
 			w.takeChunk(&tx.out)
