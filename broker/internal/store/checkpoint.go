@@ -251,6 +251,10 @@ func (s *Store) removeFiles(id uint32) error {
 // file becomes the spare one.
 func (cp *checkpoint) dropJournals() error {
 	fs, spare := cp.store.cfg.FS, &cp.store.journal.hasSpare
+	// The name of the next file must be durable first. Without any file, Open would report the journal as lost.
+	if err := fs.SyncDir("journal"); err != nil {
+		return err
+	}
 	for _, start := range cp.journals {
 		var err error
 		name, renamed := journalFile(start), false

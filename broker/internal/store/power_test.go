@@ -198,3 +198,29 @@ func TestKilledBeforePowerCut(t *testing.T) {
 		mustCommit(t, s)
 	}
 }
+
+// The last frame removes a stream, so no state reaches the end of the journal. Only the name of the next journal file
+// then shows that a checkpoint has removed the earlier ones.
+func TestPowerCutWhileJournalFilesAreRemoved(t *testing.T) {
+	for seed := range uint64(200) {
+		for steps, isCut := 0, true; isCut; steps++ {
+			d := newDisk(rand.New(rand.NewPCG(seed, 14)))
+			var background deferred
+			cfg := small(d)
+			cfg.Background = background.add
+			s := mustOpen(t, cfg)
+			st := s.Create("A", Limits{}, nil)
+			mustCommit(t, s)
+			s.Remove(st)
+			s.wantsCheckpoint = true
+			mustCommit(t, s)
+			d.steps = steps
+			background.run()
+			isCut = d.powerOff
+
+			cfg = small(d.restart())
+			cfg.Damaged = func(damage Damage) { t.Fatalf("seed %d, cut after %d steps: %v", seed, steps, damage) }
+			mustOpen(t, cfg)
+		}
+	}
+}
