@@ -24,10 +24,11 @@ const (
 
 func (s *slowStart) isOn() bool { return s.failures >= slowStartFailures }
 
-// recordLoss is called with the messages of a connection that has ended. A slow start continues on the next one.
+// recordLoss is called with the messages of a connection that has ended. After any confirmation, the next connection
+// has full speed: if connections last only for some round trips, a slow start on each would waste most of their time.
 func (s *slowStart) recordLoss(sent, confirmed connection.Tally) {
 	switch {
-	case sent.Messages == 0 || s.isOn():
+	case sent.Messages == 0:
 	case confirmed.Messages == 0:
 		s.failures++
 	default:

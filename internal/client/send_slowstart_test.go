@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/connection"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -160,6 +161,26 @@ func TestSplitFirstKeepsPingsAndWatches(t *testing.T) {
 		q.dropWhile(func(c *chunk) bool { return c == front })
 		if !watch.IsDropped() {
 			t.Error("a message was dropped without a report")
+		}
+	}
+}
+
+func TestSlowStartEndsWithAConnectionThatHadAConfirmation(t *testing.T) {
+	none, one := connection.Tally{}, connection.Tally{Messages: 1, Bytes: 100}
+	var s slowStart
+	for i, loss := range []struct {
+		sent, confirmed connection.Tally
+		isOnAfter       bool
+	}{
+		{one, none, false},
+		{none, none, false},
+		{one, none, true},
+		{one, none, true},
+		{one.Plus(one), one, false},
+	} {
+		s.recordLoss(loss.sent, loss.confirmed)
+		if s.isOn() != loss.isOnAfter {
+			t.Errorf("after loss %d: the slow start is on: %t", i, s.isOn())
 		}
 	}
 }
