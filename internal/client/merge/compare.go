@@ -109,8 +109,11 @@ func (m *Merge[M]) mainLacks() bool { return m.holdsOverdue() || m.hasLacked(&m.
 // isSecondBehind reports whether the second line has lacked a message for copyWait. The copy of a repeated message is late
 // much sooner, even in a short pause of the server.
 func (m *Merge[M]) isSecondBehind() bool {
-	isLongLate := m.missing.late > 0 && m.second.answers.Sent.Sub(m.missing.since) >= copyWait
-	return isLongLate && m.hasLacked(&m.second)
+	return m.lacksLateCopy() && m.second.answers.Sent.Sub(m.missing.since) >= copyWait
+}
+
+func (m *Merge[M]) lacksLateCopy() bool {
+	return m.missing.count > 0 && m.missing.late > 0 && m.hasLacked(&m.second)
 }
 
 // holdsOverdue reports whether the main line is more than Overlap late with a held message.

@@ -39,6 +39,7 @@ const (
 type debt struct {
 	isEcho     bool // the client has published the message itself
 	isRepeated bool // an equal message came shortly before
+	isLate     bool // it has been counted in missingCopies.late
 }
 
 // line is the state of one line.
@@ -236,12 +237,12 @@ func (m *Merge[M]) admit(key Key, at time.Time) bool {
 	return !isCopy
 }
 
-// takeOverdueCopy is takeLateCopy for the overdue copies of the second line.
+// takeOverdueCopy is takeLateCopy for the overdue copies of the second line. A guess does not lower the count of missing
+// ones. If it is wrong, the main line still brings the message, and no copy follows.
 func (m *Merge[M]) takeOverdueCopy(key Key, at time.Time) bool {
-	isEcho := hasEcho(&m.second.overdue, key)
 	isCopy := m.takeLateCopy(&m.second.overdue, key, at)
-	if isCopy && !isEcho {
-		m.recordLateCopy()
+	if isCopy {
+		m.allowed.missing++
 	}
 	return isCopy
 }

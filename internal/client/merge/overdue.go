@@ -21,36 +21,43 @@ func (m *Merge[M]) ageSecond() {
 			return
 		}
 		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
-			*m.second.overdue.add(e.key, 0, e.at) = e.value
+			overdue := m.second.overdue.add(e.key, 0, e.at)
+			*overdue = e.value
 			discarded, _ := m.discarded.take(e.key)
 			switch {
 			case e.value.isEcho, discarded != nil:
 			case m.allowed.missing > 0 && m.early.has(e.key):
 				m.allowed.missing--
 			default:
-				m.recordMissing(e.at, due)
+				overdue.isLate = e.at.Before(due)
+				m.recordMissing(e.at, overdue.isLate)
 			}
 		}
 	}
 }
 
-// recordMissing counts a copy for which the merge has stopped waiting. Copies of messages from before due are late.
-func (m *Merge[M]) recordMissing(deliveredAt, due time.Time) {
-	if m.missing.late == 0 || !m.hasLacked(&m.second) {
+// recordMissing counts a copy for which the merge has stopped waiting.
+func (m *Merge[M]) recordMissing(deliveredAt time.Time, isLate bool) {
+	if !m.lacksLateCopy() {
 		m.missing.late = 0
 		m.missing.since = deliveredAt
 	}
-	if deliveredAt.Before(due) {
+	if isLate {
 		m.missing.late++
 	}
 	m.missing.count++
 	m.second.lackedAt = deliveredAt
 }
 
-// recordLateCopy is called when the second line has brought an overdue copy that is not an echo. Equal messages take each
-// other's places, so the copy lowers the count of missing ones, even if the start has explained it.
-func (m *Merge[M]) recordLateCopy() {
-	m.missing.late = max(m.missing.late-1, 0)
+// recordLateCopy is called when the second line has brought an overdue copy. Equal messages take each other's places, so the
+// copy lowers the count of missing ones, even if the start has explained it.
+func (m *Merge[M]) recordLateCopy(owed *entry[debt]) {
+	if owed.value.isEcho {
+		return
+	}
+	if owed.value.isLate && !owed.at.Before(m.missing.since) {
+		m.missing.late--
+	}
 	if m.missing.count > 0 {
 		m.missing.count--
 	} else {
@@ -90,9 +97,8 @@ func (m *Merge[M]) dropCopiesOf(key Key, due time.Time) {
 		arrivedAt := m.held.get(c.first).at
 		switch {
 		case m.second.overdue.has(key):
-			if owed, _ := m.second.overdue.take(key); !owed.value.isEcho {
-				m.recordLateCopy()
-			}
+			owed, _ := m.second.overdue.take(key)
+			m.recordLateCopy(owed)
 		case !mayBeEarly || !m.early.has(key):
 			return
 		case !hasEnded:

@@ -445,3 +445,38 @@ func TestLateEchoDoesNotReplaceAMissingCopy(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// One route to the second server stalls, and another one is cut.
+func TestLateEqualCopiesDoNotHideAMissingOne(t *testing.T) {
+	s := newAgreed()
+	s.onMain(on)
+	s.onSecond(on)
+	s.onMain(on)
+	s.wait(200 * ms)
+	s.onMain(on)
+	s.wait(100 * ms)
+	s.onMain(off)
+	s.wait(2200 * ms)
+	s.onSecond(on, on)
+	s.wait(time.Second)
+	if got := s.Standing(); !got.SecondBehind {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// The second line never had "on" from the start, and has missed "off". A doubt takes a new "on" for the late copy.
+func TestGuessInADoubtDoesNotHideAMissingCopy(t *testing.T) {
+	s := newScript()
+	s.onMain(on)
+	s.flow(3*time.Second, s.onMain, s.onSecond)
+	s.onMain(off)
+	s.flow(8*time.Second, s.onMain, s.onSecond)
+	s.SetDoubt(true, s.deliver)
+	s.onSecond(on)
+	s.onMain(on)
+	s.SetDoubt(false, s.deliver)
+	s.wait(3 * time.Second)
+	if got := s.Standing(); !got.MustStay {
+		t.Errorf("got %+v", got)
+	}
+}
