@@ -87,7 +87,9 @@ func (st *Stream) setConfig(limits Limits, config []byte) {
 		st.olderSeqs = nil
 	case st.olderSeqs == nil:
 		st.olderSeqs = make(map[string][]uint64)
-		if oldLimit != 1 || !st.KnowsAllLast() { // with 1, each subject has only one message
+		// While Open applies a frame, a subject can exceed the limit of 1: the frame removes first messages only at its end.
+		hasOnePerSubject := oldLimit == 1 && st.messages == uint64(st.subjects.count)
+		if !hasOnePerSubject || !st.KnowsAllLast() {
 			st.rebuildCounts()
 		}
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -222,5 +223,35 @@ func TestPowerCutWhileJournalFilesAreRemoved(t *testing.T) {
 			cfg.Damaged = func(damage Damage) { t.Fatalf("seed %d, cut after %d steps: %v", seed, steps, damage) }
 			mustOpen(t, cfg)
 		}
+	}
+}
+
+// A frame records the removals for Limits.Messages only at its end. So while Open applies it, a subject can have more messages
+// than Limits.PerSubject allows.
+func TestReplayRaisesTheLimitPerSubject(t *testing.T) {
+	d := newDisk(rand.New(rand.NewPCG(1, 15)))
+	s := mustOpen(t, small(d))
+	st := s.Create("A", Limits{PerSubject: 1, Messages: 2}, nil)
+	st.Append(1, []byte("a"), nil, nil)
+	st.Append(1, []byte("b"), nil, nil)
+	mustCommit(t, s)
+	st.Append(1, []byte("c"), nil, nil)
+	deleted := st.Append(1, []byte("a"), nil, nil)
+	st.Configure(Limits{PerSubject: 2}, nil)
+	st.Delete(deleted)
+	for range 2 {
+		st.Append(1, []byte("a"), nil, nil)
+	}
+	mustCommit(t, s)
+
+	cfg := small(d.restart())
+	cfg.Damaged = func(damage Damage) { t.Fatal(damage) }
+	if err := mustOpen(t, cfg).Close(); err != nil { // saves the state
+		t.Fatal(err)
+	}
+	got := maps.Collect(mustOpen(t, cfg).Streams()["A"].Subjects(nil))
+	want := map[string]Subject{"a": {Messages: 2, Last: 6}, "c": {Messages: 1, Last: 3}}
+	if !maps.Equal(got, want) {
+		t.Errorf("the stream has the subjects %v, want %v", got, want)
 	}
 }
