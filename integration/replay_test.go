@@ -13,6 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
 	"vigil/heartbeat"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -30,6 +33,24 @@ func newStore(t *testing.T, mode fault.Mode) *host {
 	h := newHostWith(t, mode, lab.NATSServer, storeEnv+"="+t.TempDir())
 	testenv.Must(t, lab.AddStream(h.url()))
 	return h
+}
+
+// setDuplicateWindow changes the stream of newStore.
+func setDuplicateWindow(t *testing.T, h *host, window time.Duration) {
+	t.Helper()
+	nc, err := nats.Connect(h.url(), nats.Timeout(patience))
+	testenv.Must(t, err)
+	defer nc.Close()
+	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(patience))
+	testenv.Must(t, err)
+	name, err := js.StreamNameBySubject(t.Context(), lab.Subject)
+	testenv.Must(t, err)
+	stream, err := js.Stream(t.Context(), name)
+	testenv.Must(t, err)
+	cfg := stream.CachedInfo().Config
+	cfg.Duplicates = window
+	_, err = js.UpdateStream(t.Context(), cfg)
+	testenv.Must(t, err)
 }
 
 // billEnv makes this binary a program that handles each message once, and writes its number to this file. The broker's
@@ -119,7 +140,11 @@ func TestReplayMissesNothing(t *testing.T) {
 func TestConfirmedIsStored(t *testing.T) {
 	t.Parallel()
 	testenv.NeedAll(t)
+	const timeout = 2 * patience
 	h := newStore(t, fault.Proxied)
+	// A message whose answer was lost is sent again after the backlog. With many crashes, that can take longer than the
+	// default window, and the stream would then store it again.
+	setDuplicateWindow(t, h, timeout)
 	l := listen(t, h, subscriber.Config{})
 	numbers, err := l.Subscribe(lab.Subject, subscriber.Replay())
 	testenv.Must(t, err)
@@ -128,7 +153,7 @@ func TestConfirmedIsStored(t *testing.T) {
 	defer pub.Close()
 	testenv.Must(t, pub.PublishSync(t.Context(), lab.Subject, []byte("0")))
 
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	publishing, stop := context.WithCancel(ctx)
 	published := make(chan int, 1)
