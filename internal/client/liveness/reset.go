@@ -24,6 +24,8 @@ const (
 // repeatedResets counts the resets that this process is repeating.
 var repeatedResets atomic.Int64
 
+var errPortInUse = errors.New("another socket has the port")
+
 // Reset closes the socket below nc, and discards its data. After an ordinary close, the kernel would send that data when the
 // cut is over, and old messages would arrive after those of the next connection. If a dialer hides the socket, Reset can
 // only close it.
@@ -63,10 +65,15 @@ func repeatReset(ctx context.Context, local, remote net.Addr) {
 	}
 }
 
+// dialFrom reports whether the server has not answered, or could not be asked yet.
 func dialFrom(ctx context.Context, local, remote net.Addr) (isSilent bool) {
 	nc, err := (&net.Dialer{LocalAddr: local}).DialContext(ctx, "tcp", remote.String())
+	if sockerr.IsInUse(err) {
+		nc, err = dialFromSharedPort(ctx, local, remote)
+	}
 	if err == nil {
 		nc.Close()
 	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || sockerr.IsUnreachable(err)
+	hasTimedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	return hasTimedOut || sockerr.IsUnreachable(err) || errors.Is(err, errPortInUse)
 }

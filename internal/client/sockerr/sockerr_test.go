@@ -13,6 +13,9 @@ func TestRealSockets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if _, err := net.Listen("tcp", l.Addr().String()); !IsInUse(err) || IsRefused(err) {
+		t.Errorf("a second listener at an address: %v", err)
+	}
 	conn, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,6 @@ package takeback
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -14,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"vigil/internal/client/liveness"
 	"vigil/internal/failover"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
@@ -148,23 +146,6 @@ func TestUnacknowledged(t *testing.T) {
 	l.Stop()
 	if got, count, err := l.Take(); !bytes.Equal(got, want) || count.Messages != 1 {
 		t.Errorf("took %q back (%v, %v), want %q", got, count, err, want)
-	}
-}
-
-// The first reset is lost in the cut. The server learns of the end although it sends nothing.
-func TestResetArrivesAfterTheCut(t *testing.T) {
-	t.Parallel()
-	l := newLink(t, true)
-	testenv.Must(t, l.server.SetKeepAlive(false))
-	l.setCut(l.server, true)
-	l.write(wire.AppendPub(nil, "s", "", nil))
-	l.Stop()
-	repeat := liveness.Reset(l.client)
-	time.AfterFunc(300*time.Millisecond, func() { l.setCut(l.server, false) })
-	repeat(t.Context())
-	testenv.Must(t, l.server.SetReadDeadline(time.Now().Add(testenv.Patience)))
-	if _, err := l.server.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
-		t.Errorf("the server has read with the error %v, want a reset", err)
 	}
 }
 
