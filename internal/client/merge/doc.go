@@ -26,8 +26,8 @@
 //	in doubt  The main line has not answered a PING in time: see liveness.Doubt. That is long before it is stale, and
 //	          closes nothing.
 //	open      The second line delivers, too. That is so while the lines are in step and the main line is in doubt.
-//	lacks     A line answers PINGs, but a message of the other line is more than Overlap late. After 2 s it is behind,
-//	          or after 4 s if the held messages may all be late copies.
+//	lacks     A line answers PINGs, but a message of the other line is more than Overlap late. After 2 s it is behind.
+//	          The main line has 4 s if the held messages may all be late copies.
 //	passed    The main line has passed over a held message if it has brought a later one.
 //	one flow  The lines have agreed, and the second one has brought all messages of the main one. The name of the cluster
 //	          does not prove that: standby clusters, route permissions and leaf nodes differ on purpose.

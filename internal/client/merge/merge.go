@@ -238,10 +238,12 @@ func (m *Merge[M]) admit(key Key, at time.Time) bool {
 }
 
 // takeOverdueCopy is takeLateCopy for the overdue copies of the second line. A guess does not lower the count of missing
-// ones. If it is wrong, the main line still brings the message, and no copy follows.
+// ones. If it is wrong, the main line still brings the message, and no copy follows. The allowance excuses that copy if it
+// equals a message from the start.
 func (m *Merge[M]) takeOverdueCopy(key Key, at time.Time) bool {
+	isEcho := hasEcho(&m.second.overdue, key)
 	isCopy := m.takeLateCopy(&m.second.overdue, key, at)
-	if isCopy {
+	if isCopy && !isEcho {
 		m.allowed.missing++
 	}
 	return isCopy

@@ -55,7 +55,8 @@ func (m *Merge[M]) recordLateCopy(owed *entry[debt]) {
 	if owed.value.isEcho {
 		return
 	}
-	if owed.value.isLate && !owed.at.Before(m.missing.since) {
+	isCounted := owed.value.isLate && !owed.at.Before(m.missing.since) // recordMissing has forgotten older ones
+	if isCounted {
 		m.missing.late--
 	}
 	if m.missing.count > 0 {
