@@ -87,7 +87,8 @@ func (st *Stream) setConfig(limits Limits, config []byte) {
 		st.olderSeqs = nil
 	case st.olderSeqs == nil:
 		st.olderSeqs = make(map[string][]uint64)
-		// While Open applies a frame, a subject can exceed the limit of 1: the frame removes first messages only at its end.
+		// During a replay, a subject can exceed the limit of 1. Removals at the stream's start are recorded only at the end
+		// of a frame.
 		hasOnePerSubject := oldLimit == 1 && st.messages == uint64(st.subjects.count)
 		if !hasOnePerSubject || !st.KnowsAllLast() {
 			st.rebuildCounts()
