@@ -70,7 +70,8 @@ type Config struct {
 	// A stream answers when it has stored a message. Once a stream has answered, the client waits for its answer to
 	// each message on its subjects; a confirmation by the broker is not enough. So with Confirmed no message is lost
 	// if the broker fails before the stream has stored it. A message that is sent again may arrive after later ones.
-	// While the broker keeps crashing, it can wait for minutes. After the stream's duplicate window, it is stored twice.
+	// If the broker crashes repeatedly, a message can wait for minutes. After the duplicate window, the stream may store
+	// it twice.
 	//
 	// For these answers, the client gives each message a reply subject. So it cannot check messages to which you have
 	// given a reply subject. Publish waits while the messages without a result take KeepUnconfirmed bytes, or 8 MiB if

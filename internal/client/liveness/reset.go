@@ -54,19 +54,19 @@ func repeatReset(ctx context.Context, local, remote net.Addr) {
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < maxResetTime; {
 		crowdWait := firstResetWait * time.Duration(repeatedResets.Load()/promptResets)
 		attempt, cancel := context.WithTimeout(ctx, firstResetWait+crowdWait+time.Since(began)/20)
-		isSilent := dialFrom(attempt, local, remote)
-		if isSilent {
+		mustRetry := dialFrom(attempt, local, remote)
+		if mustRetry {
 			<-attempt.Done()
 		}
 		cancel()
-		if !isSilent {
+		if !mustRetry {
 			return
 		}
 	}
 }
 
-// dialFrom reports whether the server has not answered, or could not be asked yet.
-func dialFrom(ctx context.Context, local, remote net.Addr) (isSilent bool) {
+// dialFrom reports whether the server has not answered, or the port is in use.
+func dialFrom(ctx context.Context, local, remote net.Addr) (mustRetry bool) {
 	nc, err := (&net.Dialer{LocalAddr: local}).DialContext(ctx, "tcp", remote.String())
 	if sockerr.IsInUse(err) {
 		nc, err = dialFromSharedPort(ctx, local, remote)
