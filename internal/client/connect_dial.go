@@ -23,7 +23,7 @@ type dialer struct {
 	*core
 	// start starts the reader and the writer. The connection owns both. They end when its socket is closed.
 	start   func(*conn)
-	connect func(ctx context.Context, network, address string) (net.Conn, error) // Config.Dial, or the default
+	connect dialFunc
 	dns     search.Resolver
 
 	// Guarded by mu.
@@ -33,10 +33,12 @@ type dialer struct {
 }
 
 func newDialer(co *core, servers []server, start func(*conn)) *dialer {
-	d := &dialer{core: co, start: start, connect: co.cfg.Dial, servers: newServerList(servers), rng: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+	d := &dialer{core: co, start: start, connect: dialTCP, servers: newServerList(servers), rng: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 	d.servers.tls, d.servers.ignoreDiscovered = d.servers.tls || co.cfg.TLS != nil, co.cfg.IgnoreAnnounced
-	if d.connect == nil {
-		d.connect = (&net.Dialer{KeepAlive: -1}).DialContext
+	if custom := co.cfg.Dial; custom != nil {
+		d.connect = func(ctx context.Context, address string, _ *dialSockets) (net.Conn, error) {
+			return custom(ctx, "tcp", address)
+		}
 	}
 	return d
 }
@@ -108,6 +110,7 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 	var latestBegan time.Time
 	var ticked time.Duration     // since latestBegan, counted in ticks: a pause of this process is at most one tick
 	var anyConnected atomic.Bool // TCP has connected to one of the addresses since latestBegan
+	var latestSockets *dialSockets
 	tick := time.NewTicker(search.ParallelDelay)
 	defer tick.Stop()
 	for next := true; ; { // next is true if the next address should be tried now
@@ -124,9 +127,11 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 					a.connected()
 				}
 			}
+			sockets := new(dialSockets)
+			latestSockets = sockets
 			// Owned by this call, which receives the result. Ends when the login is confirmed or has failed, at the
 			// latest when ctx is done.
-			go func() { results <- d.dialAddress(ctx, &forAddress, address) }()
+			go func() { results <- d.dialAddress(ctx, &forAddress, address, sockets) }()
 		}
 		if len(tried)+len(untried) == 0 && lookedUp == nil { // the DNS lookup found no address
 			_, err := d.dns.Result(a.address)
@@ -179,7 +184,8 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			waited := min(time.Since(latestBegan), ticked)
 			next = waited >= delay
 			latestIsSilent := !anyConnected.Load() && waited >= silentAddressWait
-			if allTried && someFailed && latestIsSilent {
+			mayGiveUp := allTried && someFailed && latestIsSilent
+			if mayGiveUp && !latestSockets.isAnyConnected() {
 				// Do not wait for the silent address, so that the caller can soon retry the ones that failed.
 				return furthest
 			}
@@ -189,21 +195,21 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 
 // dialAddress makes an attempt at one address: TCP, INFO, TLS, CONNECT, and a PING, whose PONG confirms the login. If
 // it returns a connection, the reader and the writer run, but not the watcher.
-func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) result {
+func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, sockets *dialSockets) result {
 	began := time.Now()
 	dialCtx := ctx
 	// TCP must connect within progressTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then only
 	// ctx limits the dial.
 	if d.cfg.Dial == nil {
 		var stop func()
-		dialCtx, stop = withTimeoutWhileRunning(ctx, a.progressTimeout)
+		dialCtx, stop = withDialTimeout(ctx, a.progressTimeout, sockets)
 		defer stop()
 	} else if d.cfg.AttemptTimeout == 0 { // a custom Dial, which may need a context with a deadline
 		var cancel context.CancelFunc
 		dialCtx, cancel = context.WithTimeoutCause(ctx, a.progressTimeout, errOverdue)
 		defer cancel()
 	}
-	nc, err := d.open(dialCtx, address)
+	nc, err := d.open(dialCtx, address, sockets)
 	if err != nil {
 		outcome := search.NotListening
 		netErr, ok := errors.AsType[net.Error](err)
@@ -254,30 +260,6 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 	end := attemptEnd{loss: c.loss, took: c.loss.At.Sub(connected), info: c.info != nil, tlsFirst: d.cfg.TLSFirst}
 	end.usesTLS = d.requiresTLS() || end.info && c.info.TLSRequired
 	return result{attempt: a, loss: c.loss, outcome: end.outcome()}
-}
-
-// withTimeoutWhileRunning returns a context that ends with the cause errOverdue after this process has run for timeout.
-// A pause of the process does not count: the kernel may have connected meanwhile. The function counts the ticks of a
-// ticker, which drops those that it misses. Call stop when the context is no longer needed.
-func withTimeoutWhileRunning(parent context.Context, timeout time.Duration) (ctx context.Context, stop func()) {
-	const ticks = 8
-	ctx, cancel := context.WithCancelCause(parent)
-	ended := make(chan struct{})
-	// Owned by the caller. Ends with ctx, at the latest when stop is called, which waits for it.
-	go func() {
-		defer close(ended)
-		tick := time.NewTicker(timeout / ticks)
-		defer tick.Stop()
-		for range ticks {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
-		}
-		cancel(errOverdue)
-	}()
-	return ctx, func() { cancel(nil); <-ended }
 }
 
 // failedResult returns the result of an attempt that did not connect. If ctx has ended, its cause replaces err.

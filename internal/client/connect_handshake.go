@@ -51,7 +51,7 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected tim
 
 // identify returns the ID of the server at an address, or "" if no INFO arrives before ctx ends. It does not log in.
 func (d *dialer) identify(ctx context.Context, s server, address string) string {
-	nc, err := d.connect(ctx, "tcp", address)
+	nc, err := d.connect(ctx, address, new(dialSockets))
 	if err != nil {
 		return ""
 	}

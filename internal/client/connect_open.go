@@ -21,7 +21,7 @@ const (
 
 // open opens the network connection. While the host does not answer at all, not even with a refusal, open starts
 // another dial every dialAgain. It returns the first answer, and cancels the other dials. ctx limits all of them.
-func (d *dialer) open(ctx context.Context, address string) (net.Conn, error) {
+func (d *dialer) open(ctx context.Context, address string, sockets *dialSockets) (net.Conn, error) {
 	type answer struct {
 		nc  net.Conn
 		err error
@@ -47,7 +47,7 @@ func (d *dialer) open(ctx context.Context, address string) (net.Conn, error) {
 			// Owned by this call, which waits for it. Ends when its dial has ended, at the latest when
 			// ctx is done.
 			dials.Go(func() {
-				nc, err := d.connect(ctx, "tcp", address)
+				nc, err := d.connect(ctx, address, sockets)
 				answers <- answer{nc, err}
 			})
 		}

@@ -101,7 +101,10 @@ func pause(ctx context.Context, d time.Duration) error {
 // The default Dial must connect within DefaultAttemptTimeout, even if AttemptTimeout is longer. The error names the
 // limit that was exceeded.
 func TestDialTimeoutIsNamed(t *testing.T) {
-	silent := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+	silent := func(ctx context.Context, _ string, _ *dialSockets) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	for attempt, want := range map[time.Duration]time.Duration{0: DefaultAttemptTimeout, time.Minute: DefaultAttemptTimeout, time.Second: time.Second} {
 		virtualtime.Test(t, func(t *testing.T) {
 			began := time.Now()

@@ -46,7 +46,8 @@ func (c *conn) expectProgress(ctx context.Context, timeout time.Duration, hasFix
 				progressAt = now // the server made progress at some time since the last check, perhaps just now
 			}
 			count = n
-			if now.Sub(checkedAt) > timeout*3/4 || c.Busy.Load() { // this process was paused, or the program delays the reader
+			wasPaused := now.Sub(checkedAt) > timeout*3/4
+			if wasPaused || c.isReaderLate() {
 				progressAt = now
 			}
 			checkedAt = now
@@ -57,6 +58,12 @@ func (c *conn) expectProgress(ctx context.Context, timeout time.Duration, hasFix
 		}
 	}()
 	return func() { close(done); <-ended }
+}
+
+// isReaderLate reports whether the program delays the reader, or the reader waits for a CPU: see dialSockets. Data that
+// the client does not try to read, for example while Config.Auth runs, does not count.
+func (c *conn) isReaderLate() bool {
+	return c.Busy.Load() || c.InRead.Load() && liveness.IsReadable(c.nc)
 }
 
 // progressCount returns a number that changes when the server's kernel acknowledges data. If our kernel does not report

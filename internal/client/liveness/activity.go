@@ -11,6 +11,7 @@ type Activity struct {
 	Sent     atomic.Int64 // bytes written to the transport
 	Received atomic.Int64 // bytes read from it
 	Busy     atomic.Bool  // the reader handles data, and does not wait in Read
+	InRead   atomic.Bool  // a Read of the transport is in progress
 
 	base       time.Time
 	lastByte   atomic.Int64  // when data was last read, as a duration since base
@@ -77,7 +78,9 @@ func (s *Socket) Read(b []byte) (int, error) {
 	if mustWait {
 		began = time.Now()
 	}
+	a.InRead.Store(true)
 	n, err := s.Conn.Read(b)
+	a.InRead.Store(false)
 	if n == 0 {
 		return n, err
 	}

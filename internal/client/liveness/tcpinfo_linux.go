@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"net"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -73,6 +74,13 @@ func HasPeerClosed(nc net.Conn) bool {
 		return err
 	})
 	return err == nil && (info.State == unix.BPF_TCP_CLOSE_WAIT || info.State == unix.BPF_TCP_CLOSE)
+}
+
+// IsConnected reports whether the handshake of TCP has succeeded, even if the dial has not returned yet.
+func IsConnected(socket syscall.RawConn) bool {
+	var peerErr error
+	err := socket.Control(func(fd uintptr) { _, peerErr = unix.Getpeername(int(fd)) })
+	return err == nil && peerErr == nil
 }
 
 // IsReadable reports whether a read of the socket would return data. TCPEvidence.Unread does not show that: it includes data

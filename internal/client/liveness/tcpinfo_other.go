@@ -4,6 +4,7 @@ package liveness
 
 import (
 	"net"
+	"syscall"
 
 	"vigil/connection"
 )
@@ -13,6 +14,9 @@ func readTCPInfo(net.Conn, int64, int64) (tcp connection.TCPEvidence, window int
 
 // HasPeerClosed returns false: it is implemented only for Linux.
 func HasPeerClosed(net.Conn) bool { return false }
+
+// IsConnected returns false: it is implemented only for Linux.
+func IsConnected(syscall.RawConn) bool { return false }
 
 // IsReadable returns false. Only on Linux does it ask the kernel.
 func IsReadable(net.Conn) bool { return false }
