@@ -2,9 +2,7 @@ package liveness
 
 import (
 	"context"
-	"errors"
 	"net"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -23,8 +21,6 @@ const (
 
 // repeatedResets counts the resets that this process is repeating.
 var repeatedResets atomic.Int64
-
-var errPortInUse = errors.New("another socket has the port")
 
 // Reset closes the socket below nc, and discards its data. After an ordinary close, the kernel would send that data when the
 // cut is over, and old messages would arrive after those of the next connection. If a dialer hides the socket, Reset can
@@ -54,19 +50,19 @@ func repeatReset(ctx context.Context, local, remote net.Addr) {
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < maxResetTime; {
 		crowdWait := firstResetWait * time.Duration(repeatedResets.Load()/promptResets)
 		attempt, cancel := context.WithTimeout(ctx, firstResetWait+crowdWait+time.Since(began)/20)
-		mustRetry := dialFrom(attempt, local, remote)
-		if mustRetry {
-			<-attempt.Done()
-		}
-		cancel()
-		if !mustRetry {
+		hasAnswered := dialFrom(attempt, local, remote)
+		if hasAnswered {
+			cancel()
 			return
 		}
+		<-attempt.Done()
+		cancel()
 	}
 }
 
-// dialFrom reports whether the server has not answered, or the port is in use.
-func dialFrom(ctx context.Context, local, remote net.Addr) (mustRetry bool) {
+// dialFrom reports whether the server's host has answered. All other errors can pass: the port may become free, and the
+// route or the local address may come back.
+func dialFrom(ctx context.Context, local, remote net.Addr) (hasAnswered bool) {
 	nc, err := (&net.Dialer{LocalAddr: local}).DialContext(ctx, "tcp", remote.String())
 	if sockerr.IsInUse(err) {
 		nc, err = dialFromSharedPort(ctx, local, remote)
@@ -74,6 +70,5 @@ func dialFrom(ctx context.Context, local, remote net.Addr) (mustRetry bool) {
 	if err == nil {
 		nc.Close()
 	}
-	hasTimedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-	return hasTimedOut || sockerr.IsUnreachable(err) || errors.Is(err, errPortInUse)
+	return err == nil || sockerr.IsRefused(err) || sockerr.IsReset(err)
 }

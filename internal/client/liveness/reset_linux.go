@@ -15,19 +15,13 @@ import (
 func dialFromSharedPort(ctx context.Context, local, remote net.Addr) (net.Conn, error) {
 	old, isTCP := local.(*net.TCPAddr)
 	if !isTCP {
-		return nil, errPortInUse
+		return nil, errors.ErrUnsupported
 	}
 	dialer := net.Dialer{
 		LocalAddr: &net.TCPAddr{IP: old.IP, Zone: old.Zone},
 		Control:   func(_, _ string, raw syscall.RawConn) error { return limitToPort(raw, old.Port) },
 	}
-	nc, err := dialer.DialContext(ctx, "tcp", remote.String())
-	isOldKernel := errors.Is(err, unix.ENOPROTOOPT)
-	isTaken := errors.Is(err, unix.EADDRNOTAVAIL) // by a bound socket, or by a new connection to the same server
-	if isOldKernel || isTaken {
-		return nil, errPortInUse
-	}
-	return nc, err
+	return dialer.DialContext(ctx, "tcp", remote.String())
 }
 
 func limitToPort(raw syscall.RawConn, port int) error {

@@ -4,9 +4,10 @@ package liveness
 
 import (
 	"context"
+	"errors"
 	"net"
 )
 
 func dialFromSharedPort(context.Context, net.Addr, net.Addr) (net.Conn, error) {
-	return nil, errPortInUse
+	return nil, errors.ErrUnsupported
 }
