@@ -142,9 +142,11 @@ func TestConfirmedIsStored(t *testing.T) {
 	testenv.NeedAll(t)
 	const timeout = 2 * patience
 	h := newStore(t, fault.Proxied)
-	// A message whose answer was lost can wait through many crashes before it is sent again. After the default window, the
-	// stream would store it twice: see publisher.Config.NeedReceiver.
-	setDuplicateWindow(t, h, timeout)
+	if testenv.Long() {
+		// A message whose answer was lost can wait through many crashes before it is sent again. After the default window,
+		// the stream would store it twice: see publisher.Config.NeedReceiver.
+		setDuplicateWindow(t, h, timeout)
+	}
 	l := listen(t, h, subscriber.Config{})
 	numbers, err := l.Subscribe(lab.Subject, subscriber.Replay())
 	testenv.Must(t, err)
