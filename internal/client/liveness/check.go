@@ -25,7 +25,7 @@ type Facts struct {
 	LastByte time.Time // when the last byte was read
 	Sent     int64     // bytes written to our kernel
 	TCP      connection.TCPEvidence
-	Window   int64 // how many more bytes the server's kernel accepts, 0 if unknown
+	ServerBuffer
 }
 
 // Pings describes the PINGs of a connection.

@@ -136,7 +136,7 @@ func TestServerReadsOurData(t *testing.T) {
 		var last time.Time
 		for i, k := range tc.looks {
 			f := Facts{Now: start.Add(time.Duration(i+1) * time.Second), LastByte: start, Reading: true, Sent: k.acked,
-				TCP: connection.TCPEvidence{Known: tc.known, Acked: k.acked, SinceData: time.Duration(i+1) * time.Second}, Window: k.window,
+				TCP: connection.TCPEvidence{Known: tc.known, Acked: k.acked, SinceData: time.Duration(i+1) * time.Second}, ServerBuffer: ServerBuffer{Window: k.window},
 				Pings: Pings{Unanswered: 1, OldestEnd: k.end}}
 			last = c.findSignOfLife(&f)
 			c.lastSignOfLife = last

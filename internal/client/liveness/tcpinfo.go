@@ -14,17 +14,17 @@ func TCPInfo(nc net.Conn, a *Activity) connection.TCPEvidence {
 	return tcp
 }
 
-// tcpInfo does the same as TCPInfo. It also returns how many more bytes the server's kernel accepts, 0 if unknown.
-func tcpInfo(nc net.Conn, a *Activity) (tcp connection.TCPEvidence, window int64) {
+// tcpInfo does the same as TCPInfo. It also returns the state of the server's receive buffer.
+func tcpInfo(nc net.Conn, a *Activity) (tcp connection.TCPEvidence, buffer ServerBuffer) {
 	if a.noTCP.Load() {
-		return tcp, 0
+		return tcp, buffer
 	}
 	read, written := a.Received.Load(), a.Sent.Load() // loaded first, so that the kernel's counts cannot be lower
-	tcp, window = readTCPInfo(nc, read, written)
+	tcp, buffer = readTCPInfo(nc, read, written)
 	if !tcp.Known {
 		a.noTCP.Store(true)
 	}
-	return tcp, window
+	return tcp, buffer
 }
 
 // KnowsTCP reports whether the kernel's data about the connection is usable.

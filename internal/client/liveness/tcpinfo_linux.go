@@ -11,8 +11,8 @@ import (
 )
 
 // readTCPInfo gets the kernel's data about a connection, with two system calls of about a microsecond. They do not wait
-// for a blocked write. window is how many more bytes the server's kernel accepts.
-func readTCPInfo(nc net.Conn, read, written int64) (tcp connection.TCPEvidence, window int64) {
+// for a blocked write.
+func readTCPInfo(nc net.Conn, read, written int64) (tcp connection.TCPEvidence, buffer ServerBuffer) {
 	var info *unix.TCPInfo
 	var unread int
 	err := control(nc, func(fd int) (err error) {
@@ -22,7 +22,7 @@ func readTCPInfo(nc net.Conn, read, written int64) (tcp connection.TCPEvidence, 
 		return err
 	})
 	if err != nil || !isPossible(info, read, written) {
-		return tcp, 0
+		return tcp, buffer
 	}
 	tcp = connection.TCPEvidence{
 		Known:       true,
@@ -44,7 +44,9 @@ func readTCPInfo(nc net.Conn, read, written int64) (tcp connection.TCPEvidence, 
 		Sent:       int(info.Segs_out),
 		Resent:     int(info.Total_retrans),
 	}
-	return tcp, int64(info.Snd_wnd) // since Linux 5.4
+	buffer.Window = int64(info.Snd_wnd) // since Linux 5.4
+	buffer.HasGap = info.Sacked > 0     // without SACK, Linux counts duplicate acknowledgements there
+	return tcp, buffer
 }
 
 // isPossible reports whether TCP_INFO can be true for a connection. read and written are the numbers of bytes that the

@@ -10,7 +10,9 @@ import (
 )
 
 // readTCPInfo returns no data: it is implemented only for Linux.
-func readTCPInfo(net.Conn, int64, int64) (tcp connection.TCPEvidence, window int64) { return tcp, 0 }
+func readTCPInfo(net.Conn, int64, int64) (tcp connection.TCPEvidence, buffer ServerBuffer) {
+	return tcp, buffer
+}
 
 // HasPeerClosed returns false: it is implemented only for Linux.
 func HasPeerClosed(net.Conn) bool { return false }

@@ -11,8 +11,18 @@ type upload struct {
 	delivered              int
 	pingWasUnacked         bool
 
-	ackedAt   time.Time // when acked last changed
-	isReading bool      // the server has read since ackedAt
+	ackedAt time.Time // when acked last changed
+	unread  int64     // bytes acknowledged since the server last read, except while a segment was missing
+}
+
+// maxUnread is the most that upload.unread can be for a server that reads. Its kernel may acknowledge a few segments before
+// the program has read them, and it rounds the window.
+const maxUnread = 8 << 10
+
+// ServerBuffer is what the acknowledgements show about the server's receive buffer.
+type ServerBuffer struct {
+	Window int64 // how many more bytes it accepts, 0 if unknown
+	HasGap bool  // it has segments that wait for a missing one
 }
 
 // step reports whether the upload has made progress since the last step.
@@ -30,12 +40,16 @@ func (u *upload) step(f *Facts) (hasProgress bool) {
 	hasRead := growth > 0 && 2*growth >= acked-u.acked
 	if acked != u.acked {
 		u.ackedAt = f.Now
-		u.isReading = false
 	}
-	u.isReading = u.isReading || hasRead
+	switch {
+	case hasRead:
+		u.unread = 0
+	case !f.HasGap: // the segments after a gap fill the buffer, so the window does not show whether the server reads
+		u.unread += acked - u.acked
+	}
 	// While a segment is missing, the server has nothing to read, and its kernel acknowledges only the later ones. That
-	// counts if the server was reading before. So a stopped server is detected at most one such repair later.
-	isRepairing := u.isReading && f.TCP.Delivered > u.delivered
+	// counts if the server was reading before. So a stopped server is detected only after that repair.
+	isRepairing := f.HasGap && u.unread <= maxUnread && f.TCP.Delivered > u.delivered
 
 	isUnacked := f.Unanswered > 0 && acked < f.OldestEnd
 	pingStillWaits := isUnacked && u.pingWasUnacked

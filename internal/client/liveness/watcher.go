@@ -57,7 +57,7 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		now := time.Now()
 		f := w.Conn.Facts(now)
 		f.Now, f.LastByte, f.Sent = now, w.Activity.LastHeard(), w.Activity.Sent.Load()
-		f.TCP, f.Window = tcpInfo(w.Transport, w.Activity)
+		f.TCP, f.ServerBuffer = tcpInfo(w.Transport, w.Activity)
 		d := w.check.Step(f)
 		w.Activity.setRoutesLagSince(w.check.RoutesLagSince())
 		w.Conn.Apply(d, now)
