@@ -53,10 +53,12 @@ func (u *upload) step(f *Facts) (hasProgress bool) {
 
 	isUnacked := f.Unanswered > 0 && acked < f.OldestEnd
 	pingStillWaits := isUnacked && u.pingWasUnacked
+	// nats.go's reader can wait for seconds behind the writes of an upload. The PONG may have arrived meanwhile.
+	pongMayWait := f.Writing && !f.Reading
 
 	u.acked = acked
 	u.ackedPlusWindow = ackedPlusWindow
 	u.delivered = f.TCP.Delivered
 	u.pingWasUnacked = isUnacked
-	return pingStillWaits && (hasRead || isRepairing)
+	return (pingStillWaits || pongMayWait) && (hasRead || isRepairing)
 }

@@ -69,3 +69,29 @@ func TestUploadToAStoppedServer(t *testing.T) {
 		{"segments arrive after a missing one", 110_000, 70_000, 85, gap, false},
 	})
 }
+
+// The server's kernel has the PING. Its PONG is overdue, unless our reader waits behind a write.
+func TestUploadThatHoldsTheReader(t *testing.T) {
+	for _, tc := range []struct {
+		what             string
+		reading, writing bool
+		window           int64
+		want             bool
+	}{
+		{"the reader waits for the write", false, true, 800_000, true},
+		{"the reader waits, and the server does not read", false, true, 790_000, false},
+		{"the reader waits for data", true, true, 800_000, false},
+		{"the program holds the reader", false, false, 800_000, false},
+	} {
+		f := Facts{Reading: tc.reading, Writing: tc.writing, Pings: Pings{Unanswered: 2, OldestEnd: 538_211}}
+		f.TCP = connection.TCPEvidence{Known: true, Acked: 600_000}
+		f.Window = 800_000
+		var u upload
+		u.step(&f)
+		f.TCP.Acked += 10_000
+		f.Window = tc.window
+		if got := u.step(&f); got != tc.want {
+			t.Errorf("%s: progress is %t, want %t", tc.what, got, tc.want)
+		}
+	}
+}
