@@ -81,6 +81,8 @@ const (
 	// minUnansweredAge is how old the oldest PING must be before MaxUnanswered applies. Each call of Flush may send a
 	// PING, so a working connection can have many unanswered ones for a moment.
 	minUnansweredAge = 10 * time.Second
+	// maxPingDelay is how long a late PING can delay the detection. A writer that is later than that may never run.
+	maxPingDelay = 10 * time.Second
 
 	// When a connection is lost, messages sent after the last answered PING may be missing. To keep their number low, a
 	// PING is sent every busyInterval once busyBytes have arrived since the last PONG. These additional PINGs stop while
@@ -136,8 +138,9 @@ func (c *Check) Step(f Facts) Decision {
 	}
 	c.lastSignOfLife = c.findSignOfLife(&f)
 	d.Heard(c.lastSignOfLife)
-	if !c.lastStep.IsZero() && f.Suspended-c.suspended > suspendSlack {
-		d.Resumed(f.Now) // the machine was suspended after lastStep
+	wasSuspended := !c.lastStep.IsZero() && f.Suspended-c.suspended > suspendSlack
+	if wasSuspended || c.isPingLate(&f) {
+		d.Resumed(f.Now)
 	}
 	action := d.Step(f.Now)
 	result := Decision{State: d.State(), Evidence: d.Evidence(f.Now), Promise: d.Promise()}
@@ -200,6 +203,19 @@ func (c *Check) RoutesLagSince() time.Time { return c.routes.since }
 
 // isHeld reports whether the program delays the reader.
 func isHeld(f *Facts) bool { return !f.Reading && f.Now.Sub(f.LastByte) > readSlack }
+
+// isPingLate reports whether the detector waits for the answer to a PING that this program has not written, although the
+// kernel has nothing else to send. In a program that keeps all CPUs busy, the writer can wait for seconds while timers fire.
+func (c *Check) isPingLate(f *Facts) bool {
+	e := c.detector.Evidence(f.Now)
+	if e.Probes == 0 || e.Silence > c.Bound+maxPingDelay {
+		return false
+	}
+	isKernelIdle := f.TCP.Known && f.TCP.Unacked == 0 && f.TCP.Unsent == 0
+	isNoneWritten := f.Unanswered == 0 || f.TCP.Acked < f.OldestEnd
+	hasSentNothing := f.TCP.Acked == c.tcpAtPing.Acked // an older PING may have a PONG that is not handled yet
+	return isKernelIdle && (isNoneWritten || hasSentNothing)
+}
 
 // findSignOfLife returns the time of the server's last sign of life.
 func (c *Check) findSignOfLife(f *Facts) time.Time {

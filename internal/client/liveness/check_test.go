@@ -289,3 +289,46 @@ func TestLastDataIsNoCutInOneDirection(t *testing.T) {
 		}
 	}
 }
+
+// The watcher runs on time, but the writer gets no CPU. The server has its full time to answer from when the PING is written.
+func TestWriterIsLate(t *testing.T) {
+	const acked = 1000
+	cfg := heartbeat.Default().WithDefaults()
+	answerTime := cfg.Bound() - cfg.Idle
+	for name, tc := range map[string]struct {
+		before    Pings // until the PING is written
+		uploads   bool  // other data leaves meanwhile, a little at each check
+		unacked   int
+		writtenAt time.Duration
+		want      time.Duration // when the connection is stale
+	}{
+		"on time":                         {writtenAt: cfg.Idle, want: cfg.Bound()},
+		"the writer has not seen it":      {uploads: true, writtenAt: 3 * time.Second, want: 3*time.Second + answerTime},
+		"it waits behind a write":         {before: Pings{Unanswered: 1, OldestEnd: NotWritten}, uploads: true, writtenAt: 3 * time.Second, want: 3*time.Second + answerTime},
+		"an older PONG is not handled":    {before: Pings{Unanswered: 1, OldestEnd: acked}, writtenAt: 3 * time.Second, want: 3*time.Second + answerTime},
+		"the server acknowledges nothing": {before: Pings{Unanswered: 1, OldestEnd: NotWritten}, unacked: 1, writtenAt: never, want: cfg.Bound()},
+		"the writer never runs":           {writtenAt: never, want: cfg.Bound() + maxPingDelay + answerTime},
+	} {
+		start := time.Now()
+		c := Check{Bound: cfg.Bound()}
+		c.Restart(cfg.Detector(start), start, false)
+		f := Facts{Now: start, LastByte: start, Reading: true, Pings: tc.before}
+		f.TCP = connection.TCPEvidence{Known: true, Acked: acked, Unacked: tc.unacked}
+		f.Window = 1 << 20
+		for d := c.Step(f); d.Loss == nil && f.Now.Sub(start) < time.Minute; d = c.Step(f) {
+			f.Now = d.Next
+			f.TCP.SinceData = f.Now.Sub(start)
+			isWritten := f.Now.Sub(start) > tc.writtenAt
+			if isWritten || tc.uploads { // the server's kernel takes it, but its process does not read
+				f.TCP.Acked += 6
+				f.Window -= 6
+			}
+			if isWritten {
+				f.Pings = Pings{Unanswered: 1, OldestEnd: acked}
+			}
+		}
+		if got := f.Now.Sub(start); (got - tc.want).Abs() > cfg.Interval {
+			t.Errorf("%s: stale after %v, want %v", name, got, tc.want)
+		}
+	}
+}

@@ -53,7 +53,7 @@ func (u *upload) step(f *Facts) (hasProgress bool) {
 
 	isUnacked := f.Unanswered > 0 && acked < f.OldestEnd
 	pingStillWaits := isUnacked && u.pingWasUnacked
-	// nats.go's reader can wait for seconds behind the writes of an upload. The PONG may have arrived meanwhile.
+	// nats.go's reader can wait seconds for the lock that an upload holds. The PONG may have arrived meanwhile.
 	pongMayWait := f.Writing && !f.Reading
 
 	u.acked = acked

@@ -70,7 +70,7 @@ func TestUploadToAStoppedServer(t *testing.T) {
 	})
 }
 
-// The server's kernel has the PING. Its PONG is overdue, unless our reader waits behind a write.
+// The server's kernel has the PING. Its PONG is overdue, unless our reader waits for a write.
 func TestUploadThatHoldsTheReader(t *testing.T) {
 	for _, tc := range []struct {
 		what             string
