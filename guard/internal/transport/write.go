@@ -118,6 +118,9 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 			if wasInterrupted {
 				continue
 			}
+			if written == 0 { // the socket stays open, and the positions of later PINGs must match the kernel's count
+				c.out.bytes.Add(-int64(len(b)))
+			}
 			if written > 0 && c.HasTriedLogin() { // the server has only a part of an operation
 				err = errCutWrite(written, len(b))
 			}

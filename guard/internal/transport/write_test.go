@@ -35,3 +35,24 @@ func TestWriteIsHeldBeforeTheDrainSignal(t *testing.T) {
 		}
 	})
 }
+
+// A write that times out before its first byte leaves the socket open. The watcher compares the positions of later PINGs with
+// the bytes that the kernel has got.
+func TestRefusedWriteIsNotCounted(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const login = "CONNECT {}\r\n"
+		socket, server := net.Pipe()
+		defer server.Close()
+		go func() { _, _ = io.CopyN(io.Discard, server, int64(len(login))) }()
+		c := New(endOnlyHost{}, NewClient(Config{Options: &nats.Options{}}), Dialled{Conn: socket})
+		_, _ = io.WriteString(c, login)
+		_ = c.SetWriteDeadline(time.Now().Add(time.Second))
+		_, err := io.WriteString(c, "PUB a 1\r\nx\r\n")
+		if !isTimeout(err) || c.HasEnded() {
+			t.Fatalf("the write ended with %v, and the transport with %v", err, c.EndLoss())
+		}
+		if counted, sent := c.out.bytes.Load(), c.Activity.Sent.Load(); counted != sent {
+			t.Errorf("%d bytes are counted, but the socket has got %d", counted, sent)
+		}
+	})
+}
