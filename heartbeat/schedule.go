@@ -294,7 +294,7 @@ type Evidence struct {
 	FirstProbe, LastProbe time.Time // when the first and the last of them were sent; zero if there are none
 
 	// Pauses counts how often since LastHeard this program itself was stopped, so that probes
-	// were sent again. Late is the longest delay of a Step since LastHeard.
+	// were sent again. That includes each call of Resumed. Late is the longest delay of a Step since LastHeard.
 	Pauses int
 	Late   time.Duration
 }

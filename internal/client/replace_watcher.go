@@ -82,8 +82,10 @@ func (w watcher) Facts(now time.Time) liveness.Facts {
 		Answers: w.tracker.takeAnswers(), Received: w.Received.Load() - w.tracker.pongs.Received,
 	}, Unheard: w.watch.unheard}
 	w.watch.unheard = nil
+	f.IsWaiting = !w.control.ping.IsZero()
 	if f.Unanswered > 0 {
 		f.OldestEnd = cmp.Or(w.tracker.waiting[0].end, liveness.NotWritten)
+		f.IsWaiting = f.IsWaiting || w.tracker.waiting[f.Unanswered-1].end == 0
 	}
 	if every := cl.cfg.RoutedProbe; every > 0 {
 		if !now.Before(w.watch.echoDue) {

@@ -188,6 +188,7 @@ func (l *pingLog) takeFacts(a *liveness.Activity, excusedUntil time.Time) livene
 	if len(open) > 0 {
 		facts.Oldest = open[0].sent
 		facts.OldestEnd = cmp.Or(open[0].end, liveness.NotWritten)
+		facts.IsWaiting = !open[len(open)-1].isWritten()
 	}
 	return facts
 }

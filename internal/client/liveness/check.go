@@ -34,6 +34,7 @@ type Pings struct {
 	Unanswered int       // number of PINGs without a PONG
 	Oldest     time.Time // when the oldest unanswered one was sent
 	OldestEnd  int64     // Facts.Sent after that PING was written, NotWritten before that
+	IsWaiting  bool      // a requested PING is not written yet; it may not be one of Unanswered
 	Answers    []Answer  // PINGs answered since the last check
 	Received   int64     // bytes that have arrived since the last PONG
 }
@@ -54,8 +55,8 @@ type Decision struct {
 }
 
 // Check decides when a connection is stale: when the server has shown no sign of life within the heartbeat's bound.
-// There are two signs: data has arrived, or the server has read data that we sent before an unanswered PING. Time in
-// which this program did not run or did not read does not count.
+// There are two signs: data has arrived, or the server has read our data while no PONG can reach us. Time in which this
+// program did not run, did not read or did not write its PING does not count.
 type Check struct {
 	Bound time.Duration // of the heartbeat as configured
 
@@ -81,7 +82,7 @@ const (
 	// minUnansweredAge is how old the oldest PING must be before MaxUnanswered applies. Each call of Flush may send a
 	// PING, so a working connection can have many unanswered ones for a moment.
 	minUnansweredAge = 10 * time.Second
-	// maxPingDelay is how long a late PING can delay the detection. A writer that is later than that may never run.
+	// maxPingDelay is how long after the heartbeat's bound a late PING is still waited for. Its writer may never run.
 	maxPingDelay = 10 * time.Second
 
 	// When a connection is lost, messages sent after the last answered PING may be missing. To keep their number low, a
@@ -208,12 +209,13 @@ func isHeld(f *Facts) bool { return !f.Reading && f.Now.Sub(f.LastByte) > readSl
 // kernel has nothing else to send. In a program that keeps all CPUs busy, the writer can wait for seconds while timers fire.
 func (c *Check) isPingLate(f *Facts) bool {
 	e := c.detector.Evidence(f.Now)
-	if e.Probes == 0 || e.Silence > c.Bound+maxPingDelay {
+	if !f.IsWaiting || e.Probes == 0 || e.Silence > c.Bound+maxPingDelay {
 		return false
 	}
 	isKernelIdle := f.TCP.Known && f.TCP.Unacked == 0 && f.TCP.Unsent == 0
-	isNoneWritten := f.Unanswered == 0 || f.TCP.Acked < f.OldestEnd
-	hasSentNothing := f.TCP.Acked == c.tcpAtPing.Acked // an older PING may have a PONG that is not handled yet
+	isNoneWritten := f.Unanswered == 0 || f.OldestEnd == NotWritten
+	// A written PING that is older than the detector's may have a PONG that this program has not handled yet.
+	hasSentNothing := f.TCP.Acked == c.tcpAtPing.Acked
 	return isKernelIdle && (isNoneWritten || hasSentNothing)
 }
 

@@ -292,9 +292,15 @@ func TestLastDataIsNoCutInOneDirection(t *testing.T) {
 
 // The watcher runs on time, but the writer gets no CPU. The server has its full time to answer from when the PING is written.
 func TestWriterIsLate(t *testing.T) {
-	const acked = 1000
+	const (
+		acked = 1000
+		late  = 3 * time.Second
+	)
 	cfg := heartbeat.Default().WithDefaults()
 	answerTime := cfg.Bound() - cfg.Idle
+	requested := Pings{IsWaiting: true}
+	afterWrite := Pings{IsWaiting: true, Unanswered: 1, OldestEnd: NotWritten}
+	afterOlder := Pings{IsWaiting: true, Unanswered: 2, OldestEnd: acked}
 	for name, tc := range map[string]struct {
 		before    Pings // until the PING is written
 		uploads   bool  // other data leaves meanwhile, a little at each check
@@ -302,12 +308,13 @@ func TestWriterIsLate(t *testing.T) {
 		writtenAt time.Duration
 		want      time.Duration // when the connection is stale
 	}{
-		"on time":                         {writtenAt: cfg.Idle, want: cfg.Bound()},
-		"the writer has not seen it":      {uploads: true, writtenAt: 3 * time.Second, want: 3*time.Second + answerTime},
-		"it waits behind a write":         {before: Pings{Unanswered: 1, OldestEnd: NotWritten}, uploads: true, writtenAt: 3 * time.Second, want: 3*time.Second + answerTime},
-		"an older PONG is not handled":    {before: Pings{Unanswered: 1, OldestEnd: acked}, writtenAt: 3 * time.Second, want: 3*time.Second + answerTime},
-		"the server acknowledges nothing": {before: Pings{Unanswered: 1, OldestEnd: NotWritten}, unacked: 1, writtenAt: never, want: cfg.Bound()},
-		"the writer never runs":           {writtenAt: never, want: cfg.Bound() + maxPingDelay + answerTime},
+		"on time":                         {before: requested, writtenAt: cfg.Idle, want: cfg.Bound()},
+		"the writer has not seen it":      {before: requested, uploads: true, writtenAt: late, want: late + answerTime},
+		"it waits for a write":            {before: afterWrite, uploads: true, writtenAt: late, want: late + answerTime},
+		"an older PONG is not handled":    {before: afterOlder, writtenAt: late, want: late + answerTime},
+		"the server acknowledges nothing": {before: afterWrite, unacked: 1, writtenAt: never, want: cfg.Bound()},
+		"the host writes no more PINGs":   {before: Pings{Unanswered: 1, OldestEnd: acked}, writtenAt: never, want: cfg.Bound()},
+		"the writer never runs":           {before: requested, writtenAt: never, want: cfg.Bound() + maxPingDelay + answerTime},
 	} {
 		start := time.Now()
 		c := Check{Bound: cfg.Bound()}
@@ -327,7 +334,12 @@ func TestWriterIsLate(t *testing.T) {
 				f.Pings = Pings{Unanswered: 1, OldestEnd: acked}
 			}
 		}
-		if got := f.Now.Sub(start); (got - tc.want).Abs() > cfg.Interval {
+		got := f.Now.Sub(start)
+		tolerance := cfg.Interval // a check may come just before the PING is written
+		if tc.want == cfg.Bound() {
+			tolerance = 0
+		}
+		if (got - tc.want).Abs() > tolerance {
 			t.Errorf("%s: stale after %v, want %v", name, got, tc.want)
 		}
 	}

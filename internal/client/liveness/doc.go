@@ -7,9 +7,10 @@
 // default. There are two signs:
 //
 //   - Data has arrived.
-//   - The server has read data that we sent before a PING. It cannot have answered that PING yet.
+//   - The server has read data that we sent before a PING. It cannot have answered that PING yet. Later data counts,
+//     too, while our reader waits for a write.
 //
-// Time in which this program did not run or did not read does not count.
+// Time in which this program did not run, did not read or did not write its PING does not count.
 //
 // A false alarm costs little: a stale connection stays open until a new one can replace it. If data arrives before
 // that, the old connection is no longer stale. After a few false alarms in a row the heartbeat slows down.

@@ -60,7 +60,7 @@ func repeatReset(ctx context.Context, local, remote net.Addr) {
 	}
 }
 
-// dialFrom reports whether the server's host has answered. All other errors can pass: the port may become free, and the
+// dialFrom reports whether the server's host has answered. All other errors may be temporary: the port may become free, and the
 // route or the local address may come back.
 func dialFrom(ctx context.Context, local, remote net.Addr) (hasAnswered bool) {
 	nc, err := (&net.Dialer{LocalAddr: local}).DialContext(ctx, "tcp", remote.String())

@@ -33,7 +33,7 @@ func TestOnlyAnAnswerEndsTheResets(t *testing.T) {
 			began := time.Now()
 			repeatReset(t.Context(), tc.local, tc.remote)
 			took := time.Since(began)
-			if tc.continues && took < maxResetTime || !tc.continues && took > 0 {
+			if hasContinued := took >= maxResetTime; hasContinued != tc.continues {
 				t.Errorf("%s: the resets ended after %v", tc.name, took)
 			}
 		})

@@ -11,13 +11,13 @@ type upload struct {
 	delivered              int
 	pingWasUnacked         bool
 
-	ackedAt time.Time // when acked last changed
-	unread  int64     // bytes acknowledged since the server last read, except while a segment was missing
+	ackedAt      time.Time // when acked last changed
+	serverUnread int64     // bytes acknowledged since the server last read, except while a segment was missing
 }
 
-// maxUnread is the most that upload.unread can be for a server that reads. Its kernel may acknowledge a few segments before
+// maxServerUnread is the most that upload.serverUnread can be for a server that reads. Its kernel may acknowledge a few segments before
 // the program has read them, and it rounds the window.
-const maxUnread = 8 << 10
+const maxServerUnread = 8 << 10
 
 // ServerBuffer is what the acknowledgements show about the server's receive buffer.
 type ServerBuffer struct {
@@ -43,13 +43,13 @@ func (u *upload) step(f *Facts) (hasProgress bool) {
 	}
 	switch {
 	case hasRead:
-		u.unread = 0
+		u.serverUnread = 0
 	case !f.HasGap: // the segments after a gap fill the buffer, so the window does not show whether the server reads
-		u.unread += acked - u.acked
+		u.serverUnread += acked - u.acked
 	}
 	// While a segment is missing, the server has nothing to read, and its kernel acknowledges only the later ones. That
 	// counts if the server was reading before. So a stopped server is detected only after that repair.
-	isRepairing := f.HasGap && u.unread <= maxUnread && f.TCP.Delivered > u.delivered
+	isRepairing := f.HasGap && u.serverUnread <= maxServerUnread && f.TCP.Delivered > u.delivered
 
 	isUnacked := f.Unanswered > 0 && acked < f.OldestEnd
 	pingStillWaits := isUnacked && u.pingWasUnacked

@@ -60,11 +60,13 @@ func (l *pingList) answer() *ownPing {
 // describe sets the fields of f for unanswered PINGs of the proxy. waiting is one that is not written yet, or nil.
 func (l *pingList) describe(f *liveness.Pings, waiting *ownPing) {
 	f.Unanswered = len(l.own)
+	f.IsWaiting = waiting != nil
 	if waiting != nil {
 		f.Unanswered++
 		f.Oldest, f.OldestEnd = waiting.sent, waiting.end
 	}
 	if len(l.own) > 0 {
 		f.Oldest, f.OldestEnd = l.own[0].sent, l.own[0].end
+		f.IsWaiting = f.IsWaiting || l.own[len(l.own)-1].end == liveness.NotWritten
 	}
 }
