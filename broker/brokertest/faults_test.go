@@ -252,6 +252,7 @@ func TestLameDuck(t *testing.T) {
 		}
 		wantRefused(t, b)
 		for { // more INFO lines may follow
+			c.skipPings()
 			if _, err := c.In.Peek(1); err != nil {
 				break
 			}
@@ -318,7 +319,9 @@ func TestCutAt(t *testing.T) {
 		c.Conn.SetReadDeadline(time.Now().Add(testTimeout))
 		got, err := io.ReadAll(c.In) // to the FIN
 		all := message("hello") + message("world")
-		if text := strings.ReplaceAll(string(got), "PING\r\n", ""); err != nil || len(got) != 25 || !strings.HasPrefix(all, text) {
+		text := strings.TrimPrefix(string(got), "PING\r\n")
+		hasLength := len(got) == 25 || len(text) == 25 // the broker's first PING counts only if it came after CutAt
+		if err != nil || !hasLength || !strings.HasPrefix(all, text) {
 			t.Errorf("read %q, %v; want 25 bytes of %q", got, err, all)
 		}
 		c = join(t, b, "a") // not cut

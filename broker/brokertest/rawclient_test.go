@@ -26,6 +26,9 @@ const moment = 100 * time.Millisecond
 type rawClient struct {
 	*rawconn.Conn
 	t *testing.T
+	// mayGetFirstPing is set from the login until wantSilence has seen a PING. A broker sends one about 2 s after the login,
+	// and it may have left just before a fault.
+	mayGetFirstPing bool
 }
 
 func address(b *brokertest.Broker) string {
@@ -58,6 +61,7 @@ func (c *rawClient) handshake(name string) {
 	c.wantPrefix("INFO {")
 	c.say(fmt.Sprintf("CONNECT {\"name\":%q,\"verbose\":false,\"protocol\":0}\r\nPING\r\nSUB orders.> 1\r\n", name))
 	c.want("PONG\r\n")
+	c.mayGetFirstPing = true
 }
 
 func (c *rawClient) say(text string) {
@@ -111,8 +115,13 @@ func (c *rawClient) wantPrefix(prefix string) (line string) {
 func (c *rawClient) wantSilence() {
 	c.t.Helper()
 	c.Conn.SetReadDeadline(time.Now().Add(moment))
-	if b, err := c.In.ReadByte(); !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.t.Fatalf("read %q, %v; want silence", b, err)
+	got, err := c.In.ReadString('\n')
+	if got == "PING\r\n" && c.mayGetFirstPing {
+		c.mayGetFirstPing = false
+		got, err = c.In.ReadString('\n')
+	}
+	if got != "" || !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.t.Fatalf("read %q, %v; want silence", got, err)
 	}
 }
 

@@ -64,7 +64,9 @@ func onNATS(t testing.TB) *brokertest.Broker { return natstest.Start(t) }
 
 func TestSuite(t *testing.T) {
 	t.Parallel()
-	tuned := natsClient(nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2), nats.Timeout(time.Second),
+	// nats.go counts its own pauses as the broker's silence. So a shorter heartbeat would end connections before the fault on a busy
+	// machine.
+	tuned := natsClient(nats.PingInterval(time.Second), nats.MaxPingsOutstanding(4), nats.Timeout(time.Second),
 		nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(10*time.Millisecond, 0))
 	for name, c := range map[string]brokertest.Client{
 		"vigil":                        {Start: vigilClient, Notice: testTimeout},
