@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -81,8 +83,29 @@ func (b *oneWorkerBroker) withWorkerBusy(t *testing.T, f func()) {
 	f()
 }
 
+// floodWithSignals sends signals to the threads of this process until the test ends. The Go runtime
+// preempts goroutines with the same signal, so it does no harm.
+func floodWithSignals(t *testing.T) {
+	var flood sync.WaitGroup
+	t.Cleanup(flood.Wait)
+	threads, err := os.ReadDir("/proc/self/task")
+	if err != nil {
+		t.Fatal(err)
+	}
+	process := os.Getpid()
+	flood.Go(func() {
+		for t.Context().Err() == nil {
+			for _, thread := range threads {
+				id, _ := strconv.Atoi(thread.Name())
+				_ = syscall.Tgkill(process, id, syscall.SIGURG) // the thread may have ended
+			}
+		}
+	})
+}
+
 // A read ends before urgent TCP data, and there is no further event for the data after it. The
-// broker must read again. The urgent byte itself is not part of the stream.
+// broker must read again. If a signal arrives during that read, Linux returns no data, and the
+// broker must read once more. The urgent byte itself is not part of the stream.
 func TestSocketReadsOnAfterUrgentData(t *testing.T) {
 	l := listenOn(t, "tcp")
 	b := startOneWorker(t, l)
@@ -92,7 +115,8 @@ func TestSocketReadsOnAfterUrgentData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 10 {
+	floodWithSignals(t)
+	for range 1000 {
 		b.withWorkerBusy(t, func() {
 			var errs [3]error
 			err := raw.Control(func(fd uintptr) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
+	"unsafe"
 )
 
 // Socket is a socket that a poller watches in place of the Go runtime. None of its methods waits, and they may be
@@ -175,6 +176,25 @@ func (s *Socket) Read(p []byte) (int, error) {
 	default:
 		return n, nil
 	}
+}
+
+// IsReadable reports whether the socket has unread data, or its input has ended.
+func (s *Socket) IsReadable() (readable bool) {
+	s.Control(func(fd int) {
+		request := pollFD{fd: int32(fd), events: syscall.EPOLLIN} // POLLIN has the same value
+		var noWait syscall.Timespec
+		_, _, _ = syscall.RawSyscall6(syscall.SYS_PPOLL,
+			uintptr(unsafe.Pointer(&request)), 1, uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
+		readable = request.returned != 0 // a signal interrupts the call only if the socket is not ready
+	})
+	return readable
+}
+
+// pollFD is struct pollfd from poll.h. Package syscall lacks it.
+type pollFD struct {
+	fd       int32
+	events   int16
+	returned int16
 }
 
 // Write writes as much of p as the socket takes.

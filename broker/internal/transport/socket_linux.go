@@ -203,11 +203,24 @@ func (s *Socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left
 		s.StopReading()
 		return 0, true
 	}
-	in.Shrink()                                     // so that other clients can use the buffer
-	if n > 0 && (s.full || events&endEvents != 0) { // there is more data, or the next read returns the end of the input
+	in.Shrink() // so that other clients can use the buffer
+	if s.needsAnotherRead(n, events) {
 		return events | syscall.EPOLLIN, false
 	}
 	return 0, false
+}
+
+// hangupEvents show that the client has disconnected. The read after its last data returns the end of the input.
+const hangupEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
+
+// needsAnotherRead reports whether input may be left after a read of n bytes. No new event would tell of it.
+func (s *Socket) needsAnotherRead(n int, events uint32) bool {
+	if n > 0 && (s.full || events&hangupEvents != 0) {
+		return true
+	}
+	// Usually a short read shows that no data is left. But a read ends before a TCP urgent byte. And
+	// at that byte, Linux returns no data if a signal has just arrived.
+	return events&syscall.EPOLLPRI != 0 && s.raw.IsReadable()
 }
 
 // StopReading ends the handling of input. It may be called in a turn, and before Start.
@@ -242,11 +255,6 @@ func (s *Socket) LocalAddr() (local syscall.Sockaddr) {
 	s.raw.Control(func(fd int) { local, _ = syscall.Getsockname(fd) })
 	return local
 }
-
-// endEvents are the events that require another read, even if the last read did not fill its
-// buffer. (Usually such a short read shows that no data is left.) The extra read returns the end
-// of the input, or the data after a TCP urgent byte.
-const endEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR | syscall.EPOLLPRI
 
 func (s *Socket) Drain(until time.Time) {
 	done := make(chan struct{})

@@ -88,9 +88,6 @@ func (t *polledTLS) wakeAt(at time.Time) {
 	}
 }
 
-// hangupEvents show that the client has disconnected, and no longer waits for a handshake.
-const hangupEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
-
 // turn is a worker turn of a client while negotiating is set.
 func (t *polledTLS) turn(events uint32) (left uint32) {
 	switch {
