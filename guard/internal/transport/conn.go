@@ -47,7 +47,7 @@ type Conn struct {
 	suspendedBefore time.Duration // how long the machine had been suspended at New
 
 	login     login     // changed by the goroutine that logs in
-	in        reader    // changed by nats.go's reader
+	readAhead []byte    // the rest of Dialled.ReadAhead; changed by nats.go's reader
 	out       writer    // changed by the goroutine that writes
 	peer      peer      // has its own lock
 	pings     pingLog   // has its own lock
@@ -74,7 +74,7 @@ func New(host Host, client *Client, d Dialled) *Conn {
 		address:         d.Address,
 		suspendedBefore: liveness.Suspended(),
 	}
-	c.in.ahead = d.ReadAhead
+	c.readAhead = d.ReadAhead
 	c.out.published.log = takeback.NewLog(d.Conn, &c.Activity.Sent, client.cfg.ResendUnacknowledged)
 	c.peer.server.Name = d.Address
 	c.peer.path = liveness.NewPath(d.Conn, c.Activity)
@@ -96,12 +96,6 @@ func (c *Conn) Address() string { return c.address }
 // TCP returns the kernel's data about the socket.
 func (c *Conn) TCP() connection.TCPEvidence { return liveness.TCPInfo(c.Conn, c.Activity) }
 
-// reader is the state of Read.
-type reader struct {
-	ahead     []byte      // the rest of Dialled.ReadAhead
-	isWaiting atomic.Bool // nats.go waits for the socket
-}
-
 // Read is called by nats.go, TLS or the WebSocket.
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.read(b)
@@ -112,14 +106,12 @@ func (c *Conn) Read(b []byte) (int, error) {
 }
 
 func (c *Conn) read(b []byte) (int, error) {
-	if len(c.in.ahead) > 0 {
-		n := copy(b, c.in.ahead)
-		c.in.ahead = c.in.ahead[n:]
+	if len(c.readAhead) > 0 {
+		n := copy(b, c.readAhead)
+		c.readAhead = c.readAhead[n:]
 		return n, nil
 	}
-	c.in.isWaiting.Store(true)
 	n, err := c.Socket.Read(b)
-	c.in.isWaiting.Store(false)
 	if n > 0 {
 		return n, nil
 	}

@@ -22,9 +22,30 @@ func TestPongWaitsWithReader(t *testing.T) {
 	if f := c.Facts(now); f.OldestEnd != liveness.NotWritten || !f.Oldest.Equal(heard.Add(2*time.Second)) {
 		t.Errorf("the reader is held: %+v", f)
 	}
-	c.in.isWaiting.Store(true)
+	c.Activity.InRead.Store(true)
 	if f := c.Facts(now); f.OldestEnd != 1000 {
 		t.Errorf("the reader reads, and the oldest that is unanswered ends at %d", f.OldestEnd)
+	}
+}
+
+// The watcher must know of a PING that waits for its write, also behind one that is written.
+func TestUnwrittenPingIsAFact(t *testing.T) {
+	c := watched{newEndless()}
+	c.Activity.InRead.Store(true)
+	written, unwritten := &ping{end: 1000}, new(ping)
+	for name, tc := range map[string]struct {
+		pings []*ping
+		want  bool
+	}{
+		"none":             {nil, false},
+		"written":          {[]*ping{written}, false},
+		"unwritten":        {[]*ping{unwritten}, true},
+		"behind a written": {[]*ping{written, unwritten}, true},
+	} {
+		c.pings.unanswered = tc.pings
+		if got := c.Facts(time.Now()).IsWaiting; got != tc.want {
+			t.Errorf("%s: IsWaiting is %v", name, got)
+		}
 	}
 }
 

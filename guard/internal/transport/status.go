@@ -40,7 +40,7 @@ func (c *Conn) DeafFrom() time.Time {
 func (c *Conn) Line(silence *liveness.SilenceTimer, now time.Time) lines.Line {
 	pings := c.pings.summary()
 	doubt := silence.Doubt(c.Activity.LastHeard(), pings.asked, pings.answers)
-	isReaderLate := func() bool { return !c.in.isWaiting.Load() || liveness.IsReadable(c.Conn) }
+	isReaderLate := func() bool { return !c.Activity.InRead.Load() || liveness.IsReadable(c.Conn) }
 	doubt.Excuse(now, isReaderLate)
 	return lines.Line{Doubt: doubt, Answered: pings.answers.Sent}
 }

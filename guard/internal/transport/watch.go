@@ -92,7 +92,7 @@ func (c watched) Detector() heartbeat.Detector {
 }
 
 func (c watched) Facts(time.Time) liveness.Facts {
-	isReading := c.in.isWaiting.Load()
+	isReading := c.Activity.InRead.Load()
 	// nats.go's reader may have read a PONG, but cannot handle it while a blocked write holds the
 	// lock. So unless the reader waits for data, any byte after a PING counts as its answer.
 	var excusedUntil time.Time
