@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -233,4 +234,30 @@ func TestPingIsSentBeforeQueuedMessages(t *testing.T) {
 			t.Errorf("the probe came behind %d messages of 1000", first)
 		}
 	})
+}
+
+// The watcher must know of a PING that waits for its write, also behind one that is written.
+func TestUnwrittenPingIsAFact(t *testing.T) {
+	cl := newClient([]server{{}}, Config{}.withDefaults())
+	defer cl.finishClosing()
+	nc, peer := net.Pipe()
+	defer peer.Close()
+	c := newConn(cl.core, nc, server{}) // it has no writer: the test takes its steps
+	defer c.dismiss()
+	want := func(when string, isWaiting bool) {
+		t.Helper()
+		if got := (watcher{c, cl}).Facts(time.Now()).IsWaiting; got != isWaiting {
+			t.Errorf("%s: IsWaiting is %v", when, got)
+		}
+	}
+	want("at first", false)
+	for i := range 2 {
+		c.ping()
+		want("requested", true)
+		c.control.ping = time.Time{}
+		c.tracker.addPing(time.Now(), nil)
+		want("its write has begun", true)
+		c.tracker.recordWritten(int64(1000 + i))
+		want("written", false)
+	}
 }

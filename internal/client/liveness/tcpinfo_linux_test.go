@@ -1,9 +1,13 @@
 package liveness
 
 import (
+	"net"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // The program has read 100 bytes and written 200.
@@ -36,4 +40,60 @@ func TestIsPossible(t *testing.T) {
 			}
 		})
 	}
+}
+
+// filterPackets makes a socket drop the packets that have at least size bytes.
+func filterPackets(t *testing.T, nc net.Conn, size uint32) {
+	t.Helper()
+	program := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_LEN},
+		{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, K: size, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+		{Code: unix.BPF_RET | unix.BPF_K, K: size}, // the number of bytes to accept
+	}
+	filter := unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}
+	testenv.NeedPrivilege(t, control(nc, func(fd int) error {
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter)
+	}))
+}
+
+// largeSegment is the size of the segment that sendWithGap loses.
+const largeSegment = 1000
+
+// sendWithGap returns both ends of a connection. The server drops the first segment, and gets the second.
+func sendWithGap(t *testing.T) (nc, server net.Conn) {
+	t.Helper()
+	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close()
+	for {
+		nc := testenv.MustGet[net.Conn](t)(net.Dial("tcp", l.Addr().String()))
+		t.Cleanup(func() { nc.Close() })
+		server := testenv.MustGet[net.Conn](t)(l.Accept())
+		t.Cleanup(func() { server.Close() })
+		filterPackets(t, server, largeSegment)
+		for _, size := range []int{largeSegment, 1} {
+			_, err := nc.Write(make([]byte, size))
+			testenv.Must(t, err)
+		}
+		tcp := TCPInfo(nc, NewActivity(time.Now()))
+		if !tcp.Known {
+			t.Skip("this kernel has no TCP_INFO")
+		}
+		// After a long pause between the writes, TCP only repeats the first segment, and holds the second back.
+		if tcp.Resent == 0 || tcp.Delivered > 1 { // the SYN counts as delivered
+			return nc, server
+		}
+	}
+}
+
+// The kernel reports a gap until the lost segment has arrived.
+func TestKernelReportsAGap(t *testing.T) {
+	nc, server := sendWithGap(t)
+	hasGap := func() bool {
+		_, buffer := tcpInfo(nc, NewActivity(time.Now()))
+		return buffer.HasGap
+	}
+	testenv.Eventually(t, "a gap", hasGap)
+	filterPackets(t, server, 2*largeSegment)
+	testenv.Eventually(t, "the repair", func() bool { return !hasGap() })
 }

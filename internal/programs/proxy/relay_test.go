@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
@@ -218,6 +219,29 @@ func TestPongWithoutPingIsRelayed(t *testing.T) {
 	l.addOwn(own)
 	if second := l.answer(); first != nil || second != own {
 		t.Errorf("answers %v and %v, want none and then the proxy's PING", first, second)
+	}
+}
+
+// The watcher must know of a PING that waits for its write, also behind one that is written.
+func TestUnwrittenPingIsAFact(t *testing.T) {
+	written, unwritten := &ownPing{end: 1000}, &ownPing{end: liveness.NotWritten}
+	for name, tc := range map[string]struct {
+		listed  []*ownPing
+		waiting *ownPing
+		want    bool
+	}{
+		"none":                     {},
+		"written":                  {listed: []*ownPing{written}},
+		"requested":                {waiting: unwritten, want: true},
+		"requested behind another": {listed: []*ownPing{written}, waiting: unwritten, want: true},
+		"its write has begun":      {listed: []*ownPing{written, unwritten}, want: true},
+	} {
+		l := pingList{own: tc.listed}
+		var facts liveness.Pings
+		l.describe(&facts, tc.waiting)
+		if facts.IsWaiting != tc.want {
+			t.Errorf("%s: IsWaiting is %v", name, facts.IsWaiting)
+		}
 	}
 }
 
