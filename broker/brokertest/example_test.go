@@ -19,8 +19,9 @@ func test(body func(t testing.TB)) {
 }
 
 // connect connects nats.go with settings that detect a dead broker soon.
+// nats.go counts its own pauses as silence, so fewer PINGs would end connections on a busy machine.
 func connect(url string, options ...nats.Option) *nats.Conn {
-	nc, err := nats.Connect(url, append([]nats.Option{nats.PingInterval(500 * time.Millisecond), nats.MaxPingsOutstanding(2),
+	nc, err := nats.Connect(url, append([]nats.Option{nats.PingInterval(500 * time.Millisecond), nats.MaxPingsOutstanding(6),
 		nats.Timeout(time.Minute), nats.MaxReconnects(-1), nats.ReconnectWait(10 * time.Millisecond), nats.ReconnectJitter(0, 0)}, options...)...)
 	if err != nil {
 		panic(err)

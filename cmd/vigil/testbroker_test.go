@@ -107,7 +107,7 @@ curl "$CONTROL/v1/transcript?client=orders"
 func TestCommandsOfThePage(t *testing.T) {
 	t.Parallel()
 	broker, control := runTestBroker(t)
-	nc, err := natsserver.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
+	nc, err := natsserver.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(6),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.RetryOnFailedConnect(true), nats.Timeout(500*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)

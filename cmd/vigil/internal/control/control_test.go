@@ -200,7 +200,7 @@ func TestIncident(t *testing.T) {
 	if err := json.Unmarshal([]byte(c.get("/v1/broker")), &broker); err != nil {
 		t.Fatal(err)
 	}
-	nc, err := nats.Connect(broker.URL, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
+	nc, err := nats.Connect(broker.URL, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(6),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.Timeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
