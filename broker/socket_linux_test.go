@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/netpoll"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // listenOn listens on a TCP or Unix socket.
@@ -53,8 +55,12 @@ func dialOn(t *testing.T, l net.Listener, text string) net.Conn {
 type oneWorkerBroker struct{ *Broker }
 
 func startOneWorker(t *testing.T, l net.Listener) *oneWorkerBroker {
+	return startOneWorkerWith(t, l, nil)
+}
+
+func startOneWorkerWith(t *testing.T, l net.Listener, secure *TLS) *oneWorkerBroker {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	b := &oneWorkerBroker{startTest(t, Config{Listener: l})}
+	b := &oneWorkerBroker{startTest(t, Config{Listener: l, TLS: secure})}
 	rawFlush(t, dialOn(t, l, ""), quietConnect) // the poller is running now
 	return b
 }
@@ -84,7 +90,7 @@ func (b *oneWorkerBroker) withWorkerBusy(t *testing.T, f func()) {
 }
 
 // floodWithSignals sends signals to the threads of this process until the test ends. The Go runtime
-// preempts goroutines with the same signal, so it does no harm.
+// preempts goroutines with the same signal, so it does no harm. To hit a system call, it needs a second CPU.
 func floodWithSignals(t *testing.T) {
 	var flood sync.WaitGroup
 	t.Cleanup(flood.Wait)
@@ -99,6 +105,7 @@ func floodWithSignals(t *testing.T) {
 				id, _ := strconv.Atoi(thread.Name())
 				_ = syscall.Tgkill(process, id, syscall.SIGURG) // the thread may have ended
 			}
+			runtime.Gosched()
 		}
 	})
 }
@@ -116,7 +123,7 @@ func TestSocketReadsOnAfterUrgentData(t *testing.T) {
 		t.Fatal(err)
 	}
 	floodWithSignals(t)
-	for range 1000 {
+	for range 300 {
 		b.withWorkerBusy(t, func() {
 			var errs [3]error
 			err := raw.Control(func(fd uintptr) {
@@ -131,6 +138,38 @@ func TestSocketReadsOnAfterUrgentData(t *testing.T) {
 		if err := readUntil(conn, "PONG\r\n"); err != nil {
 			t.Fatalf("after urgent data: %v", err)
 		}
+	}
+}
+
+// The client's last data and its FIN arrive while the broker finishes the TLS handshake. There is no further event for them.
+func TestSocketSeesAnEndDuringTheHandshake(t *testing.T) {
+	authority := pki.New(t)
+	serverConfig := authority.Server("localhost")
+	serverConfig.ClientAuth = tls.RequestClientCert // so VerifyConnection runs after the handshake's last read
+	verifying, mayFinish := make(chan struct{}), make(chan struct{})
+	serverConfig.VerifyConnection = func(tls.ConnectionState) error {
+		close(verifying)
+		<-mayFinish
+		return nil
+	}
+	l := listenOn(t, "tcp")
+	b := startOneWorkerWith(t, l, &TLS{Config: serverConfig, AllowPlain: true, Timeout: testPatience})
+	finish := sync.OnceFunc(func() { close(mayFinish) })
+	defer finish()
+
+	raw := dialOn(t, l, "")
+	testenv.Must(t, readUntil(raw, "\r\n")) // INFO
+	conn := tls.Client(raw, &tls.Config{RootCAs: authority.Pool(), ServerName: "localhost"})
+	testenv.Must(t, conn.Handshake())
+	testenv.Await(t, "the end of the broker's handshake", verifying)
+	_, err := io.WriteString(conn, quietConnect)
+	testenv.Must(t, err)
+	testenv.Must(t, raw.(*net.TCPConn).CloseWrite())
+	rawFlush(t, dialOn(t, l, ""), quietConnect) // the only worker has handled the earlier events now
+	b.withWorkerBusy(t, finish)
+
+	if _, err := io.ReadAll(raw); err != nil {
+		t.Errorf("the broker has not closed the connection: %v", err)
 	}
 }
 

@@ -213,7 +213,7 @@ func (s *Socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left
 // hangupEvents show that the client has disconnected. The read after its last data returns the end of the input.
 const hangupEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
 
-// needsAnotherRead reports whether input may be left after a read of n bytes. No new event would tell of it.
+// needsAnotherRead reports whether input may be left after a read of n bytes. No new event would report it.
 func (s *Socket) needsAnotherRead(n int, events uint32) bool {
 	if n > 0 && (s.full || events&hangupEvents != 0) {
 		return true

@@ -181,7 +181,8 @@ func (t *polledTLS) runHandshake() {
 	s.owner.Negotiated(err)
 	s.readEnded = err != nil
 	t.negotiating.Store(false)
-	s.Wake() // read what arrived meanwhile
+	// Read what arrived meanwhile. Its events are gone, so the turns must ask the socket what is left: see needsAnotherRead.
+	s.raw.Post(syscall.EPOLLIN | syscall.EPOLLPRI)
 	if err != nil {
 		s.owner.CleanUpSoon()
 	}
