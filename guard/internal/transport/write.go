@@ -22,6 +22,10 @@ type writer struct {
 	mode     atomicState[writeMode]
 	buffer   atomicState[bufferState]
 
+	// wasRefused is set if the last Write failed before its first byte. nats.go discards that data,
+	// and ignores the error if it was a PING.
+	wasRefused atomic.Bool
+
 	published published  // messages that the socket has accepted
 	held      heldWrites // data that it has not accepted
 
@@ -77,7 +81,7 @@ func (c *Conn) SetWriteDeadline(t time.Time) error {
 }
 
 // Write is called by nats.go, TLS or the WebSocket.
-func (c *Conn) Write(b []byte) (int, error) {
+func (c *Conn) Write(b []byte) (written int, err error) {
 	if !c.HasTriedLogin() {
 		c.login.observeWrite(b)
 	}
@@ -85,7 +89,10 @@ func (c *Conn) Write(b []byte) (int, error) {
 		c.client.beginClose()
 	}
 	c.out.isBusy.Store(true)
-	defer c.out.isBusy.Store(false)
+	defer func() {
+		c.out.wasRefused.Store(written == 0 && err != nil)
+		c.out.isBusy.Store(false)
+	}()
 	if c.mustResendBefore(b) {
 		if err := c.resend(); err != nil {
 			return c.finishWrite(b, 0, err)

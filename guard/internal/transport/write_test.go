@@ -56,3 +56,29 @@ func TestRefusedWriteIsNotCounted(t *testing.T) {
 		}
 	})
 }
+
+// nats.go ignores that the write of a PING has timed out. The server then has nothing to answer, so a stale transport must
+// not wait for that PONG.
+func TestRefusedPingIsNotSent(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		socket, server := net.Pipe()
+		defer server.Close()
+		c := New(endOnlyHost{}, NewClient(Config{Options: &nats.Options{}}), Dialled{Conn: socket})
+		flush := func(text string, serverReads bool) {
+			if serverReads {
+				go func() { _, _ = io.CopyN(io.Discard, server, int64(len(text))) }()
+			}
+			_ = c.SetWriteDeadline(time.Now().Add(time.Second))
+			_, _ = io.WriteString(c, text)
+		}
+		flush("CONNECT {}\r\n", true)
+		for _, serverReads := range []bool{false, true} {
+			ctx := pingContext{conn: c, ping: c.pings.add(time.Now())}
+			flush("PING\r\n", serverReads)
+			ctx.Done()
+			if got := c.pings.hasSentInSilence(c.Activity); got != serverReads {
+				t.Errorf("the server reads: %v, but the PING counts as sent: %v", serverReads, got)
+			}
+		}
+	})
+}
