@@ -3,14 +3,18 @@
 //
 //	program ─► nats.go ─► TLS, WebSocket ─► transport ═══ server
 //	            ▲   ▲                        │     ▲
-//	            │   └──────── PING ──────────┤     │ End
+//	            │   └───── send a PING ──────┤     │ End
 //	            │                      stale ▼     │
 //	            └──── the next server ────── guard ┘
 //
-// The guard is nats.go's dialer, and wraps each socket in a transport. The transport detects that
-// its server is silent: it is stale then. The guard looks for a server that accepts the login, and
-// ends the stale transport. nats.go reconnects as after any error, and the guard's dialer returns a
-// connection to that server.
+// The guard is nats.go's dialer, and wraps each socket in a transport. A transport makes nats.go
+// send PINGs, and becomes stale if its server stays silent. The guard then looks for a server that
+// accepts the login, and ends the stale transport. nats.go reconnects as after any error, and the
+// guard's dialer returns a connection to that server.
+//
+// A stale transport stays open until then, and is kept if its server answers again. A server that
+// seems to be paused gets Config.PausedWait for that. If no server answers within lines.MaxSearch,
+// the guard ends the transport, and nats.go searches by itself.
 //
 // # Packages
 //
@@ -22,9 +26,9 @@
 //	internal/transport     the net.Conn below nats.go: PINGs, held messages, closing
 //	internal/natsprivate   all uses of nats.go's private state, of reflection and of unsafe
 //
-// Review natsprivate most closely. Its comment lists each field. It also has the reflection on
-// public options that older releases lack, so that the rule for the other packages has no
-// exception: they import neither reflect nor unsafe.
+// Review natsprivate most closely. Its comment lists each field. The other packages import neither
+// reflect nor unsafe. So natsprivate also has the reflection on public options that older releases
+// lack.
 //
 // The guard makes few decisions itself. It shares these packages in vigil/internal/client with
 // Vigil's own clients:
@@ -34,26 +38,30 @@
 //	search     when to try which server, and which servers refuse the login
 //	merge      which messages of two connections are new
 //	takeback   what happens to the data in an old socket
+//	repeat     when Repeat calls its function again
+//	stall      which subscriptions have a handler that hangs
 //
 // In these packages, "line" means a connection:
 //
 //	own line     the program's connection
-//	spare line   the extra connection of Subscribe; "second line" in the API and the manual
-//	probe        a candidate for nats.go's next server
+//	spare line   the connection that Subscribe adds; "second line" in the API and the manual
+//	probe        the connection to a candidate for nats.go's next server
 //
-// # A failover, by file
+// # A failover, step by step
 //
 //	hooks.go, dial.go          nats.go dials through the guard, and gets a transport
 //	follow.go                  nats.go has logged in, so the transport begins to send PINGs
 //	host_transport.go          the transport reports that it is stale
 //	driver.go                  passes that to a lines.Machine, and carries out its actions
-//	search.go, trial.go        log in at other servers, in the order of order.go
-//	recheck.go                 tries the old server once more; then the driver ends the transport
-//	choice.go, candidate.go    make nats.go dial the server that has answered
-//	events.go, outage.go       report the loss, and the deaf window after the next PONG
+//	events.go                  reports the loss
+//	search.go, trial.go        log in at the servers, in the order of order.go; the old one is last
+//	recheck.go                 tries the old server once more, if a cut may have healed
+//	driver.go                  ends the transport
+//	choice.go, candidate.go    make nats.go dial the server that has answered, where nats.go allows it
+//	events.go, outage.go       report the deaf window after the next PONG
 //
-// An extra connection is a nats.Conn with a guard of its own, whose parent is the program's guard
-// (extra.go).
+// The spare line is an extra connection: a nats.Conn with a guard of its own, whose parent is the
+// program's guard (extra.go).
 //
 // # Locks
 //
@@ -62,9 +70,13 @@
 //	nats.go's lock ─┬─► the merger's locks ────────────┬─► guard.mu ─► a transport's brief locks
 //	                └─► a transport's locks for writes ┘
 //
-// A blocked write holds nats.go's lock until its transport ends. So nothing that detects or ends a
-// stale transport may wait for a method of nats.Conn. The guard keeps copies of what it needs then
-// (servers.go, transport.Client).
+// Package transport's comment names its locks. nats.go calls handlers of the program while it holds
+// Conn.subsMu, and those may call Status. So the guard never waits for that lock with guard.mu held.
+//
+// A blocked write holds nats.go's lock until its transport ends. So the detection and the end of a
+// stale transport must not depend on a method of nats.Conn. They use copies of nats.go's state
+// (servers.go, transport.Client). A PING may wait for the lock, in a goroutine of its own. End waits
+// only briefly for what needs the lock: the signal of a drain.
 //
 // The suffix Locked means that the caller holds the receiver's mu, unless the function's comment
 // names another lock. If the receiver has no mu, the lock is guard.mu in this package, Merger.mu in
@@ -72,10 +84,11 @@
 //
 // # Why not another design
 //
-// The guard could end TLS itself, and merge bytes and not messages. That would break
-// Conn.TLSConnectionState, and need a WebSocket of its own. Subscribe could use only public API.
-// The merge would then see a message only when the handler does, so a slow handler would end the
-// protection.
+// The guard could decrypt TLS itself, and merge bytes and not messages. That would break
+// Conn.TLSConnectionState, and need a WebSocket of its own.
+//
+// Subscribe could use only public API. The merge would then see a message only when the handler
+// does, so a slow handler would end the protection.
 //
 // # Releases of nats.go
 //
