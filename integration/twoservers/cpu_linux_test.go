@@ -104,12 +104,17 @@ type load struct {
 	messages, rate int
 }
 
+// measurements counts the calls of measure, so that each has its own subject.
+var measurements atomic.Int64
+
 // measure starts a subscriber, and returns its CPU time for the messages of the load.
 func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Duration {
+	// Messages of the last measurement can still be on their way to the slower server.
+	cfg.Subject = fmt.Sprintf("%05d", measurements.Add(1))
 	counter := startProcess[int, counterStats](b, "counter", cfg)
 	defer counter.kill()
 	testenv.Eventually(b, "the subscription at the publisher's server", func() bool {
-		testenv.Must(b, nc.Publish("count", nil))
+		testenv.Must(b, nc.Publish(cfg.Subject, nil))
 		return counter.call(0).HasProbe
 	})
 	// The messages from the start of a second line stay in its tables for some seconds. This benchmark is for the time after.
@@ -126,7 +131,7 @@ func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Durat
 				counter.call(sent - window)
 			}
 			binary.BigEndian.PutUint64(data, uint64(sent))
-			testenv.Must(b, nc.Publish("count", data))
+			testenv.Must(b, nc.Publish(cfg.Subject, data))
 			sent++
 		}
 		return counter.call(sent)
@@ -139,7 +144,7 @@ func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Durat
 	return after.CPU - before.CPU
 }
 
-type counterConfig struct{ Client, URLs string }
+type counterConfig struct{ Client, URLs, Subject string }
 
 type counterStats struct {
 	CPU      time.Duration // of the process, in user mode and in the kernel
@@ -192,7 +197,7 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 		if err != nil {
 			return nil, err
 		}
-		_, err = nc.Subscribe("count", func(m *nats.Msg) { handle(m.Data) })
+		_, err = nc.Subscribe(cfg.Subject, func(m *nats.Msg) { handle(m.Data) })
 		return func() string { return "" }, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
@@ -214,7 +219,7 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 	if isRedundant {
 		opts = append(opts, subscriber.Redundant())
 	}
-	if _, err := sub.SubscribeFunc("count", func(m *subscriber.Msg) { handle(m.Data) }, opts...); err != nil {
+	if _, err := sub.SubscribeFunc(cfg.Subject, func(m *subscriber.Msg) { handle(m.Data) }, opts...); err != nil {
 		return nil, err
 	}
 	if isRedundant {
@@ -247,7 +252,7 @@ func subscribeGuardedCounter(ctx context.Context, cfg counterConfig, handle func
 	if err != nil {
 		return nil, err
 	}
-	_, err = guard.Subscribe(nc, "count", func(m *nats.Msg) { handle(m.Data) })
+	_, err = guard.Subscribe(nc, cfg.Subject, func(m *nats.Msg) { handle(m.Data) })
 	if err != nil {
 		return nil, err
 	}
