@@ -26,7 +26,7 @@ const moment = 100 * time.Millisecond
 type rawClient struct {
 	*rawconn.Conn
 	t *testing.T
-	// mayGetFirstPing is set from the login until wantSilence has seen a PING. A broker sends one about 2 s after the login,
+	// mayGetFirstPing is set from the login until a PING is read. A broker sends one about 2 s after the login,
 	// and it may have left just before a fault.
 	mayGetFirstPing bool
 }
@@ -82,6 +82,7 @@ func (c *rawClient) skipPings() {
 		if line, err := c.In.ReadString('\n'); err != nil || line != "PING\r\n" {
 			c.t.Fatalf("read %q, %v; want PING", line, err)
 		}
+		c.mayGetFirstPing = false
 		c.say("PONG\r\n")
 	}
 }
