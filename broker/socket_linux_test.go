@@ -153,7 +153,7 @@ func TestSocketSeesAnEndDuringTheHandshake(t *testing.T) {
 		return nil
 	}
 	l := listenOn(t, "tcp")
-	b := startOneWorkerWith(t, l, &TLS{Config: serverConfig, AllowPlain: true, Timeout: testPatience})
+	startOneWorkerWith(t, l, &TLS{Config: serverConfig, AllowPlain: true, Timeout: testPatience})
 	finish := sync.OnceFunc(func() { close(mayFinish) })
 	defer finish()
 
@@ -166,7 +166,7 @@ func TestSocketSeesAnEndDuringTheHandshake(t *testing.T) {
 	testenv.Must(t, err)
 	testenv.Must(t, raw.(*net.TCPConn).CloseWrite())
 	rawFlush(t, dialOn(t, l, ""), quietConnect) // the only worker has handled the earlier events now
-	b.withWorkerBusy(t, finish)
+	finish()
 
 	if _, err := io.ReadAll(raw); err != nil {
 		t.Errorf("the broker has not closed the connection: %v", err)

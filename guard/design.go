@@ -13,8 +13,9 @@
 // guard's dialer returns a connection to that server.
 //
 // A stale transport stays open until then, and is kept if its server answers again. A server that
-// seems to be paused gets Config.PausedWait for that. If no server answers within lines.MaxSearch,
-// the guard ends the transport, and nats.go searches by itself.
+// seems to be paused gets Config.PausedWait for that, except behind a proxy. If the transport is
+// still silent after lines.MaxSearch and no server answers, the guard ends it, and nats.go searches
+// by itself.
 //
 // # Packages
 //
@@ -55,7 +56,7 @@
 //	driver.go                  passes that to a lines.Machine, and carries out its actions
 //	events.go                  reports the loss
 //	search.go, trial.go        log in at the servers, in the order of order.go; the old one is last
-//	recheck.go                 tries the old server once more, if a cut may have healed
+//	recheck.go                 tries the old server once more; in a cluster, during the search
 //	driver.go                  ends the transport
 //	choice.go, candidate.go    make nats.go dial the server that has answered, where nats.go allows it
 //	events.go, outage.go       report the deaf window after the next PONG
@@ -71,12 +72,12 @@
 //	                └─► a transport's locks for writes ┘
 //
 // Package transport's comment names its locks. nats.go calls handlers of the program while it holds
-// Conn.subsMu, and those may call Status. So the guard never waits for that lock with guard.mu held.
+// Conn.subsMu, and those may call Status. So the guard never waits for subsMu with guard.mu held.
 //
-// A blocked write holds nats.go's lock until its transport ends. So the detection and the end of a
-// stale transport must not depend on a method of nats.Conn. They use copies of nats.go's state
-// (servers.go, transport.Client). A PING may wait for the lock, in a goroutine of its own. End waits
-// only briefly for what needs the lock: the signal of a drain.
+// A blocked write can hold nats.go's lock for up to nats.FlusherTimeout. So the detection and the
+// end of a stale transport must not depend on a method of nats.Conn. They use copies of nats.go's
+// state (servers.go, transport.Client). A PING may wait for the lock, in a goroutine of its own. End
+// waits only briefly for what needs the lock: the signal of a drain.
 //
 // The suffix Locked means that the caller holds the receiver's mu, unless the function's comment
 // names another lock. If the receiver has no mu, the lock is guard.mu in this package, Merger.mu in

@@ -95,6 +95,10 @@
 // nats.FlusherTimeout limits each write. A write blocks if the socket is full and its data cannot
 // be held: with TLS or a WebSocket, or above nats.ReconnectBufSize.
 //
+// If the write of a PING times out before its first byte, nats.go still expects its PONG. Until the
+// next reconnect, Conn.Flush then waits for the PONG of a later PING. The guard's PINGs make that
+// more likely if nats.FlusherTimeout is shorter than the detection time.
+//
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s
 // for the last flush.

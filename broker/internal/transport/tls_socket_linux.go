@@ -181,7 +181,7 @@ func (t *polledTLS) runHandshake() {
 	s.owner.Negotiated(err)
 	s.readEnded = err != nil
 	t.negotiating.Store(false)
-	// Read what arrived meanwhile. Its events are gone, so the turns must ask the socket what is left: see needsAnotherRead.
+	// Read what arrived meanwhile. Its events are gone. EPOLLPRI makes needsAnotherRead check whether input is left.
 	s.raw.Post(syscall.EPOLLIN | syscall.EPOLLPRI)
 	if err != nil {
 		s.owner.CleanUpSoon()

@@ -29,7 +29,7 @@ type ping struct {
 	sent       time.Time        // equal to requested until it is written
 	end        int64            // writer.bytes up to its end; 0 until it is written
 	natsCount  connection.Tally // the messages before it, as nats.go counts them
-	wasRefused bool             // its write has failed, so the server never gets it
+	wasRefused bool             // writer.wasRefused just after its write
 
 	socketCount connection.Tally // the same, as published counts them; guarded by published.mu
 }
