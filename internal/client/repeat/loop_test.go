@@ -3,6 +3,7 @@ package repeat
 import (
 	"context"
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -119,26 +120,35 @@ func TestBesideAPlainLoop(t *testing.T) {
 
 // A dead member of a queue group gets half of the requests.
 func TestLostRequests(t *testing.T) {
-	halfLost := func(answerTime func(n int64) time.Duration) func(context.Context) error {
+	run(t, "a burst", func(t *testing.T, c *fakeConn) {
 		var requests atomic.Int64
-		return func(ctx context.Context) error {
+		failed := load(1000, 0, c.repeated(wait, func(ctx context.Context) error {
 			n := requests.Add(1)
 			if n%2 == 0 && n < 1800 {
 				return after(time.Hour, nil)(ctx)
 			}
-			return after(answerTime(n), nil)(ctx)
-		}
-	}
-	run(t, "a burst", func(t *testing.T, c *fakeConn) {
-		failed := load(1000, 0, c.repeated(wait, halfLost(func(int64) time.Duration { return time.Millisecond })))
+			return after(time.Millisecond, nil)(ctx)
+		}))
 		if failed > 0 || c.age() > 5*time.Second {
 			t.Errorf("%d calls failed, done after %v", failed, c.age())
 		}
 	})
 	run(t, "late answers do not stop the repeats", func(t *testing.T, c *fakeConn) {
-		failed := load(1000, 20*time.Millisecond, c.repeated(wait, halfLost(func(n int64) time.Duration {
-			return time.Duration(n%10) * 40 * time.Millisecond
-		})))
+		// Half of the calls lose their first attempt, half of those their second, and so on. With one count for all
+		// requests, the order of goroutines could make a call lose every attempt.
+		var calls atomic.Uint64
+		failed := load(1000, 20*time.Millisecond, func(ctx context.Context) error {
+			n := calls.Add(1)
+			numLost := int64(bits.TrailingZeros64(n))
+			answerTime := time.Duration(n%10) * 40 * time.Millisecond
+			var attempts atomic.Int64
+			return c.repeated(wait, func(ctx context.Context) error {
+				if attempts.Add(1) <= numLost {
+					return after(time.Hour, nil)(ctx)
+				}
+				return after(answerTime, nil)(ctx)
+			})(ctx)
+		})
 		if failed > 0 {
 			t.Errorf("%d calls failed", failed)
 		}
