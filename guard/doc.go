@@ -68,8 +68,12 @@
 // With TLS, a WebSocket or no reconnect buffer, messages go to the stale connection instead.
 // Publish then waits if the socket is full. It also waits up to 2 s for each write, unless the
 // server's machine is known to acknowledge data. With TLS or a WebSocket, a change of connections
-// also drops nats.go's write buffer, up to 32 KiB. As without the guard, a write that finds no
-// space fails after nats.FlusherTimeout, and Publish or the error handler gets the error.
+// also drops nats.go's write buffer, up to 32 KiB.
+//
+// A write that finds no space times out after nats.FlusherTimeout. If the socket has accepted a
+// part of it, the guard ends the connection, and reports Lost. It also does that with TLS or a
+// WebSocket, and if a PING would be lost. Otherwise Publish or the error handler gets the error, as
+// without the guard.
 //
 // The guard leaves a paused server with a half-close. If that server continues within 2 minutes,
 // and before Conn.Close, it still reads what was sent to it. Those messages arrive late, after
@@ -92,12 +96,10 @@
 // The event Closed counts them in Unconfirmed. Only Conn.Flush shows that they have arrived.
 //
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard.
-// nats.FlusherTimeout limits each write. A write blocks if the socket is full and its data cannot
-// be held: with TLS or a WebSocket, or above nats.ReconnectBufSize.
-//
-// If the write of a PING times out before its first byte, nats.go still expects its PONG. Until the
-// next reconnect, Conn.Flush then waits for the PONG of a later PING. The guard's PINGs make that
-// more likely if nats.FlusherTimeout is shorter than the detection time.
+// A write blocks if the socket is full and its data cannot be held: with TLS or a WebSocket, or
+// above nats.ReconnectBufSize. nats.FlusherTimeout limits that wait, with one exception. When a
+// stale connection works again, the next write waits for the held messages while the server is
+// alive.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

@@ -116,6 +116,21 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	testenv.Await(t, "the end of Close", closed)
 }
 
+// Close writes even an empty buffer. Without a FlusherTimeout, nats.go does not replace the deadline
+// with which the guard interrupts writes.
+func TestCloseWithoutFlusherTimeout(t *testing.T) {
+	t.Parallel()
+	url, paused := startPausingServer(t, nil)
+	nc, r := connectQuick(t, url, nats.FlusherTimeout(0))
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	r.awaitNow(connection.EventLost)
+	publish(t, nc, 1, 500)
+	_ = nc.FlushTimeout(time.Millisecond) // only empties nats.go's buffer
+	go nc.Close()                         // the cleanup waits for EventClosed
+	expectPublished(t, c, 500)
+}
+
 // overfill is a number of messages of 1,000 bytes: twice the largest send buffer that Linux has by default.
 const overfill = 8000
 

@@ -79,7 +79,7 @@ func (ctx *pingContext) Deadline() (time.Time, bool) { return time.Now().Add(24 
 // Done returns a channel that is closed when the transport ends.
 func (ctx *pingContext) Done() <-chan struct{} {
 	c := ctx.conn
-	c.pings.markWritten(ctx.ping, c.out.bytes.Load(), c.out.wasRefused.Load(), time.Now())
+	c.pings.markWritten(ctx.ping, c.out.bytes.Load(), time.Now())
 	return c.Done()
 }
 

@@ -26,10 +26,9 @@ type ping struct {
 	requested time.Time // fixed
 
 	// Guarded by pingLog.mu.
-	sent       time.Time        // equal to requested until it is written
-	end        int64            // writer.bytes up to its end; 0 until it is written
-	natsCount  connection.Tally // the messages before it, as nats.go counts them
-	wasRefused bool             // writer.wasRefused just after its write
+	sent      time.Time        // equal to requested until it is written
+	end       int64            // writer.bytes up to its end; 0 until it is written
+	natsCount connection.Tally // the messages before it, as nats.go counts them
 
 	socketCount connection.Tally // the same, as published counts them; guarded by published.mu
 }
@@ -104,13 +103,12 @@ func (l *pingLog) setNATSCount(p *ping, count connection.Tally) {
 	p.natsCount = count
 }
 
-func (l *pingLog) markWritten(p *ping, end int64, wasRefused bool, now time.Time) {
+func (l *pingLog) markWritten(p *ping, end int64, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !p.isWritten() {
 		p.sent = now
 		p.end = end
-		p.wasRefused = wasRefused
 		l.lastSent = now
 	}
 }
@@ -167,8 +165,7 @@ func (l *pingLog) hasSentInSilence(a *liveness.Activity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(l.unanswered, func(p *ping) bool {
-		isAccepted := p.isWritten() && !p.wasRefused && p.end <= accepted
-		return isAccepted && p.sent.After(heard)
+		return p.isWritten() && p.end <= accepted && p.sent.After(heard)
 	})
 }
 

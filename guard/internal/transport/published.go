@@ -64,7 +64,7 @@ func (p *published) addWholeLocked(b []byte, n int, offset int64) (end int) {
 			p.sent.Messages++
 			p.sent.Bytes += int64(length)
 			endOfMessages = end + length
-		} else if p.beforePing != nil && string(b[end:end+length]) == "PING\r\n" {
+		} else if p.beforePing != nil && string(b[end:end+length]) == pingOperation {
 			*p.beforePing = p.sent
 			p.beforePing = nil
 		}

@@ -106,8 +106,8 @@ func (r *recovery) poll(tcp connection.TCPEvidence) {
 	}
 	hasTakenAll := tcp.Acked > r.loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
 	if r.holds && !r.hasSentPing && hasTakenAll {
-		// The server reads again, but has nothing to answer: the PING waited for a blocked write
-		// and is held, or its write has failed.
+		// The server reads again, but has nothing to answer: the PING waited for a blocked write,
+		// and is held.
 		r.holds = false
 		// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
 		go c.release()

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"vigil/internal/client/takeback"
 )
 
 // writeChunk is the maximum size of one write on systems without TCP_INFO. There, only finished
@@ -21,10 +23,6 @@ type writer struct {
 	deadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 means none
 	mode     atomicState[writeMode]
 	buffer   atomicState[bufferState]
-
-	// wasRefused is set if the last Write failed before its first byte. nats.go discards that data,
-	// and ignores the error if it was a PING.
-	wasRefused atomic.Bool
 
 	published published  // messages that the socket has accepted
 	held      heldWrites // data that it has not accepted
@@ -55,6 +53,9 @@ func (w *writer) takeInterruption() bool {
 	return mode != direct
 }
 
+// discard removes b from the count. The positions of later PINGs must match the kernel's count.
+func (w *writer) discard(b []byte) { w.bytes.Add(-int64(len(b))) }
+
 func (w *writer) untilDeadline() time.Duration {
 	if deadline := w.deadline.Load(); deadline != 0 {
 		return time.Until(time.Unix(0, deadline))
@@ -81,7 +82,7 @@ func (c *Conn) SetWriteDeadline(t time.Time) error {
 }
 
 // Write is called by nats.go, TLS or the WebSocket.
-func (c *Conn) Write(b []byte) (written int, err error) {
+func (c *Conn) Write(b []byte) (int, error) {
 	if !c.HasTriedLogin() {
 		c.login.observeWrite(b)
 	}
@@ -89,14 +90,14 @@ func (c *Conn) Write(b []byte) (written int, err error) {
 		c.client.beginClose()
 	}
 	c.out.isBusy.Store(true)
-	defer func() {
-		c.out.wasRefused.Store(written == 0 && err != nil)
-		c.out.isBusy.Store(false)
-	}()
+	defer c.out.isBusy.Store(false)
 	if c.mustResendBefore(b) {
 		if err := c.resend(); err != nil {
 			return c.finishWrite(b, 0, err)
 		}
+	}
+	if len(b) == 0 { // nats.go flushes an empty buffer, too
+		return c.finishWrite(b, 0, nil)
 	}
 	c.out.bytes.Add(int64(len(b)))
 	return c.writeOrHold(b)
@@ -105,10 +106,11 @@ func (c *Conn) Write(b []byte) (written int, err error) {
 // writeOrHold is a loop, because the transport can become stale or alive in the middle of a write.
 func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 	for {
-		mustHold := len(b) > 0 && c.out.isHolding()
+		mustHold := c.out.isHolding()
 		if mustHold && written == 0 { // the rest of a cut write is held even above the limit
-			if err := c.awaitHeldSpace(); err != nil {
-				c.out.bytes.Add(-int64(len(b)))
+			err := c.awaitHeldSpace()
+			if err != nil && c.mayDiscard(b) {
+				c.out.discard(b)
 				return 0, err
 			}
 		}
@@ -125,10 +127,11 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 			if wasInterrupted {
 				continue
 			}
-			if written == 0 { // the socket stays open, and the positions of later PINGs must match the kernel's count
-				c.out.bytes.Add(-int64(len(b)))
-			}
-			if written > 0 && c.HasTriedLogin() { // the server has only a part of an operation
+			switch {
+			case !c.HasTriedLogin(): // the login fails, and nats.go closes the transport
+			case written == 0 && c.mayDiscard(b):
+				c.out.discard(b)
+			default: // the server has only a part of an operation, or may lack a PING
 				err = errCutWrite(written, len(b))
 			}
 		}
@@ -137,6 +140,25 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 		}
 		return c.finishWrite(b, written, err)
 	}
+}
+
+// mayDiscard reports whether the transport still works if nats.go discards b after a timeout.
+//
+// That is false if b has a PING. nats.go ignores the error, and would take each later PONG for the
+// answer to the PING before its own. A WebSocket hides PINGs, and TLS cannot write after a timeout.
+func (c *Conn) mayDiscard(b []byte) bool { return c.IsPlain() && !hasPing(b) }
+
+const pingOperation = "PING\r\n"
+
+func hasPing(operations []byte) bool {
+	for len(operations) > 0 {
+		length, _ := takeback.Operation(operations)
+		if string(operations[:length]) == pingOperation {
+			return true
+		}
+		operations = operations[length:]
+	}
+	return false
 }
 
 // writeSocket writes b to the socket, and records its messages.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/connection"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -38,14 +39,9 @@ func TestWriteIsHeldBeforeTheDrainSignal(t *testing.T) {
 
 // A write that times out before its first byte leaves the socket open. The watcher compares the positions of later PINGs with
 // the bytes that the kernel has got.
-func TestRefusedWriteIsNotCounted(t *testing.T) {
+func TestDiscardedWriteIsNotCounted(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		const login = "CONNECT {}\r\n"
-		socket, server := net.Pipe()
-		defer server.Close()
-		go func() { _, _ = io.CopyN(io.Discard, server, int64(len(login))) }()
-		c := New(endOnlyHost{}, NewClient(Config{Options: &nats.Options{}}), Dialled{Conn: socket})
-		_, _ = io.WriteString(c, login)
+		c := loggedIn(t, &nats.Options{})
 		_ = c.SetWriteDeadline(time.Now().Add(time.Second))
 		_, err := io.WriteString(c, "PUB a 1\r\nx\r\n")
 		if !isTimeout(err) || c.HasEnded() {
@@ -57,28 +53,45 @@ func TestRefusedWriteIsNotCounted(t *testing.T) {
 	})
 }
 
-// nats.go ignores that the write of a PING has timed out. The server then has nothing to answer, so a stale transport must
-// not wait for that PONG.
-func TestRefusedPingIsNotSent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		socket, server := net.Pipe()
-		defer server.Close()
-		c := New(endOnlyHost{}, NewClient(Config{Options: &nats.Options{}}), Dialled{Conn: socket})
-		flush := func(text string, serverReads bool) {
-			if serverReads {
-				go func() { _, _ = io.CopyN(io.Discard, server, int64(len(text))) }()
+// loggedIn returns a plain transport whose server reads nothing after the login.
+func loggedIn(t *testing.T, options *nats.Options) *Conn {
+	const login = "CONNECT {}\r\n"
+	socket, server := net.Pipe()
+	t.Cleanup(func() { server.Close() })
+	go func() { _, _ = io.CopyN(io.Discard, server, int64(len(login))) }()
+	c := New(endOnlyHost{}, NewClient(Config{Options: options}), Dialled{Conn: socket})
+	_, _ = io.WriteString(c, login)
+	_ = c.SetDeadline(time.Time{})
+	return c
+}
+
+// nats.go ignores the error of a write with a PING. Its messages must be kept, or a later PONG would
+// confirm them although they were never sent.
+func TestWriteWithPingIsNotDiscarded(t *testing.T) {
+	const message = "PUB a 4\r\nPING\r\n"
+	for _, isHeldFull := range []bool{false, true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c := loggedIn(t, &nats.Options{AllowReconnect: true, ReconnectBufSize: 1})
+			if isHeldFull {
+				c.stale.Store(&staleness{loss: new(connection.Loss)})
+				c.startHolding()
+				_, _ = io.WriteString(c, "PONG\r\n")
 			}
-			_ = c.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = io.WriteString(c, text)
-		}
-		flush("CONNECT {}\r\n", true)
-		for _, serverReads := range []bool{false, true} {
-			ctx := pingContext{conn: c, ping: c.pings.add(time.Now())}
-			flush("PING\r\n", serverReads)
-			ctx.Done()
-			if got := c.pings.hasSentInSilence(c.Activity); got != serverReads {
-				t.Errorf("the server reads: %v, but the PING counts as sent: %v", serverReads, got)
+			write := func(text string) error {
+				_ = c.SetWriteDeadline(time.Now().Add(time.Second))
+				_, err := io.WriteString(c, text)
+				return err
 			}
-		}
-	})
+			if err := write(message); !isTimeout(err) || c.HasEnded() {
+				t.Fatalf("a payload counts as a PING: %v", err)
+			}
+			err := write(message + "PING\r\n")
+			if err != nil || string(c.unsent()) != message {
+				t.Errorf("%q is unsent: %v", c.unsent(), err)
+			}
+			if c.HasEnded() == isHeldFull {
+				t.Errorf("writes are held: %v; the transport has ended with %v", isHeldFull, c.EndLoss())
+			}
+		})
+	}
 }
