@@ -21,9 +21,12 @@ const natsModule = "github.com/nats-io/nats.go"
 // alterationEnv selects one alteration in the copy of nats.go, so that one build serves for all.
 const alterationEnv = "VIGIL_TEST_ALTERATION"
 
-// alterations change the behaviour of nats.go, but no name and no type. Each adds code at the start of a function.
-var alterations = map[string]struct{ function, code, wantReason string }{
+// alterations change the behaviour of nats.go, but no name and no type. Each adds code at the start of a function
+// or another block.
+var alterations = map[string]struct{ block, code, wantReason string }{
 	"none": {"Conn) Flush(", "", connection.ErrNoCluster.Error()},
+	// Supported releases differ in this size, too. A Queue removes only the bytes that it has added, so it needs no fallback.
+	"pBytes includes an overhead": {"Msg) pendingSize(", "return len(m.Data) + 64", connection.ErrNoCluster.Error()},
 
 	"barrier passes at once":   {"Conn) Barrier(", "f(); return nil", "Barrier does not"},
 	"barrier has its own list": {"Conn) Barrier(", "return nil", "Barrier does not"},
@@ -36,6 +39,8 @@ var alterations = map[string]struct{ function, code, wantReason string }{
 	"respond needs an open subscription": {"Msg) Respond(", "if !m.Sub.IsValid() { return ErrBadSubscription }", "Respond does not"},
 	"respond remembers its connection":   {"Msg) Respond(", "if firstConn == nil { firstConn = m.Sub.conn }; return firstConn.Publish(m.Reply, data)", "Respond does not"},
 	"respond needs another field":        {"Msg) Respond(", "m.Sub.pCond.Signal()", "panics"},
+
+	"pMsgs falls before the callback": {"delivered <= max) ", "s.mu.Lock(); s.pMsgs--; s.mu.Unlock(); mcb(m); s.mu.Lock(); s.pMsgs++; s.mu.Unlock(); continue", "Pending does not"},
 
 	"pBytes has another unit":   {"Subscription) Pending(", "return s.pMsgs, 8 * s.pBytes, nil", "Pending does not"},
 	"dropped has another count": {"Subscription) Dropped(", "return 0, nil", "Dropped does not"},
@@ -52,12 +57,12 @@ func TestAlteredNATSGo(t *testing.T) {
 	testenv.NeedLong(t)
 	program := buildWithAlteredNATS(t, func(source string) string {
 		for name, a := range alterations {
-			before, after, found := strings.Cut(source, a.function)
+			before, after, found := strings.Cut(source, a.block)
 			if !found {
-				t.Fatalf("nats.go %s has no %q", nats.Version, a.function)
+				t.Fatalf("nats.go %s has no %q", nats.Version, a.block)
 			}
 			added := fmt.Sprintf("{\nif os.Getenv(%q) == %q { %s }\n", alterationEnv, name, a.code)
-			source = before + a.function + strings.Replace(after, "{\n", added, 1)
+			source = before + a.block + strings.Replace(after, "{\n", added, 1)
 		}
 		return source + "\nvar firstConn *Conn\n"
 	})
