@@ -45,7 +45,8 @@
 // In these packages, "line" means a connection:
 //
 //	own line     the program's connection
-//	spare line   the connection that Subscribe adds; "second line" in the API and the manual
+//	spare line   the connection that Subscribe adds; "second line" in the API and the manual, and
+//	             "extra connection" in the guard
 //	probe        the connection to a candidate for nats.go's next server
 //
 // # A failover, step by step
@@ -55,14 +56,14 @@
 //	host_transport.go          the transport reports that it is stale
 //	driver.go                  passes that to a lines.Machine, and carries out its actions
 //	events.go                  reports the loss
-//	search.go, trial.go        log in at the servers, in the order of order.go; the old one is last
+//	search.go, trial.go        log in at each server, the old one last; order.go ranks them
 //	recheck.go                 tries the old server once more; in a cluster, during the search
 //	driver.go                  ends the transport
-//	choice.go, candidate.go    make nats.go dial the server that has answered, where nats.go allows it
+//	choice.go, candidate.go    make nats.go dial the server that has answered, if it allows that
 //	events.go, outage.go       report the deaf window after the next PONG
 //
-// The spare line is an extra connection: a nats.Conn with a guard of its own, whose parent is the
-// program's guard (extra.go).
+// The extra connection is a nats.Conn with a guard of its own, whose parent is the program's guard
+// (extra.go).
 //
 // # Locks
 //
@@ -74,10 +75,10 @@
 // Package transport's comment names its locks. nats.go calls handlers of the program while it holds
 // Conn.subsMu, and those may call Status. So the guard never waits for subsMu with guard.mu held.
 //
-// A blocked write can hold nats.go's lock for up to nats.FlusherTimeout. So the detection and the
-// end of a stale transport must not depend on a method of nats.Conn. They use copies of nats.go's
-// state (servers.go, transport.Client). A PING may wait for the lock, in a goroutine of its own. End
-// waits only briefly for what needs the lock: the signal of a drain.
+// A blocked write holds nats.go's lock. So the detection and the end of a stale transport must not
+// depend on a method of nats.Conn. They use copies of nats.go's state (servers.go,
+// transport.Client). A PING may wait for the lock, in a goroutine of its own. End must know whether
+// the program drains. Right after Connect that needs the lock, so End waits at most 200 ms for it.
 //
 // The suffix Locked means that the caller holds the receiver's mu, unless the function's comment
 // names another lock. If the receiver has no mu, the lock is guard.mu in this package, Merger.mu in

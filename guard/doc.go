@@ -41,7 +41,8 @@
 // silence is the last one for 2 minutes, because its routes could deliver messages a second time.
 // If a server does not answer within 0.5 s, the guard also tries the next one. Your own dialer is
 // called one at a time: while it waits, no other server is dialled. If your ReconnectToServerCB
-// chooses a server, nats.go dials that one, without a trial login there.
+// chooses a server, nats.go dials that one, without a trial login there. Set that callback before
+// guard.Option: otherwise the guard cannot choose the server in the other cases.
 //
 // Before the guard leaves a server that is cut off, it dials that server once more. A call of your
 // own dialer cannot be cancelled, so this dial goes directly from the old connection's local
@@ -187,9 +188,9 @@
 // The guard reads private fields of nats.go by reflection: the write buffer, the TLS version, the
 // login and TLS name of each server, the subscriptions, and the consumer of a Consume. If a release
 // lacks one, the guard works without it. [Subscribe] also writes private fields of its
-// subscription. Except within testing/synctest, it first tries these writes on a connection in
-// memory. If nats.go reacts differently, it makes an unprotected Conn.Subscribe, and
-// Status.ProtectionErr has the reason.
+// subscription, and the extra connection's counter of subscription IDs. Except within
+// testing/synctest, it first tries these writes on a connection in memory. If nats.go reacts
+// differently, it makes an unprotected Conn.Subscribe, and Status.ProtectionErr has the reason.
 // "go doc vigil/guard/internal/natsprivate" lists all fields.
 //
 // If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to

@@ -12,7 +12,7 @@ import (
 
 // dropCounter counts the messages that were dropped because the program was too slow. nats.go has a
 // count for each subscription, but no public list of them. The guard learns of slow subscriptions
-// from the error handler.
+// from the error handler. dropCounter also counts the server's refusals.
 type dropCounter struct {
 	total    atomic.Int64
 	refusals atomic.Int64 // subscriptions and messages that a server has refused

@@ -88,8 +88,9 @@ type connectedCB func(*nats.Conn)
 
 func (f connectedCB) call(nc *nats.Conn) { f(nc) }
 
-// hookLogin makes nats.go call the guard at each login. If the guard has no open connection at that
-// moment, a later option has replaced the guard's dialer. The login then fails with errOtherDialer.
+// hookLogin makes nats.go call the guard at each login. Until nats.go has connected once, a login
+// without an open transport shows that a later option has replaced the guard's dialer. The login
+// then fails with errOtherDialer.
 func (g *guard) hookLogin(o *nats.Options) {
 	check := func() error {
 		// The extra connection of a Subscription logs in with these callbacks, too, while c may

@@ -109,8 +109,8 @@ func (in *Input) awaitMessageLocked() {
 	}
 }
 
-// moveMarkersLocked moves the barriers at the head of nats.go's list to the queue. Once that has
-// finished, nats.go passes them itself.
+// moveMarkersLocked moves the barriers at the head of nats.go's list to the queue. After the queue
+// has taken its last batch, nats.go passes them itself.
 func (in *Input) moveMarkersLocked() {
 	for *in.head != nil && isMarker(*in.head) && !in.queue.isFinished {
 		marker := *in.head

@@ -100,7 +100,8 @@ func (in *Input) beginBatch() {
 	}
 }
 
-// backlog returns the number of messages that the callback has not finished.
+// backlog returns the number of messages in nats.go's list, plus the one in the callback. Earlier
+// messages of the batch do not count.
 func (in *Input) backlog() int {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 // Ending describes the end of a transport.
 type Ending struct {
 	Loss     *connection.Loss
-	WasStale bool // OnStale has had this Loss
+	WasStale bool // OnStale was called with this Loss
 
 	// Only set with WasStale.
 	TakenBack   connection.Tally
@@ -84,7 +84,7 @@ func (c *Conn) End(loss *connection.Loss) {
 			// closed.
 			go c.reportAfterDrain()
 		} else {
-			c.end.allowReport()
+			c.end.allowReport() // Read still waits for OnEnd, in its own call of End
 		}
 		c.host.OnEnd(c, e)
 		c.closeSocket(c.exit(e.Loss, tcp))

@@ -11,8 +11,8 @@ type Pong struct {
 	MayHaveNewServers bool // nats.go's list of servers may have changed
 }
 
-// SendPing makes nats.go send a PING, unless an earlier one still waits for nats.go's lock. It does
-// nothing before Watch, which sends the first one.
+// SendPing makes nats.go send a PING, unless an earlier one still waits for nats.go's lock, or
+// maxPings are unanswered. It does nothing before Watch, which sends the first one.
 func (c *Conn) SendPing() {
 	if !c.IsWatched() {
 		return

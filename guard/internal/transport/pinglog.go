@@ -33,6 +33,7 @@ type ping struct {
 	socketCount connection.Tally // the same, as published counts them; guarded by published.mu
 }
 
+// isWritten reports whether nats.go's write has returned. The PING may still be held.
 func (p *ping) isWritten() bool { return p.end != 0 }
 
 // pingLog has the PINGs and PONGs of a transport.

@@ -104,8 +104,8 @@ func (r *recovery) poll(tcp connection.TCPEvidence) {
 	if c.client.IsClosed() { // Close sends the held data
 		return
 	}
-	hasTakenAll := tcp.Acked > r.loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
-	if r.holds && !r.hasSentPing && hasTakenAll {
+	isAllAcked := tcp.Acked > r.loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
+	if r.holds && !r.hasSentPing && isAllAcked {
 		// The server reads again, but has nothing to answer: the PING waited for a blocked write,
 		// and is held.
 		r.holds = false

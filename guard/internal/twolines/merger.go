@@ -30,7 +30,7 @@ type Host interface {
 	// Track gets the counter of a subscription's handled messages, which is valid until untrack is
 	// called.
 	Track(sub *nats.Subscription, handled func() int64) (untrack func())
-	// Done returns a channel that is closed after the program's connection.
+	// Done returns a channel that is closed when the program's connection is closed for good.
 	Done() <-chan struct{}
 }
 

@@ -33,6 +33,7 @@ func TestOnlyAnAnswerEndsTheResets(t *testing.T) {
 			began := time.Now()
 			repeatReset(t.Context(), tc.local, tc.remote)
 			took := time.Since(began)
+			// A socket's deadline runs in real time, so a busy machine may need several dials for the answer.
 			if hasContinued := took >= maxResetTime; hasContinued != tc.continues {
 				t.Errorf("%s: the resets ended after %v", tc.name, took)
 			}
