@@ -3,6 +3,7 @@ package guard
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"slices"
@@ -68,6 +69,8 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 		}
 		d.Conn = socket
 	}
+	_, hasTLSState := d.Conn.(interface{ ConnectionState() tls.ConnectionState })
+	d.IsTLS = hasTLSState || g.hooks.dialerDoesTLS()
 	c := transport.New(transportHost{g}, g.client, d)
 	g.onDialled(c)
 	return c, nil

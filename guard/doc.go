@@ -71,16 +71,33 @@
 // server's machine is known to acknowledge data. With TLS or a WebSocket, a change of connections
 // also drops nats.go's write buffer, up to 32 KiB.
 //
-// A write that finds no space times out after nats.FlusherTimeout. If the socket has accepted a
-// part of it, the guard ends the connection, and reports Lost. It also does that with TLS or a
-// WebSocket, and if a PING would be lost. Otherwise Publish or the error handler gets the error, as
-// without the guard.
-//
 // The guard leaves a paused server with a half-close. If that server continues within 2 minutes,
 // and before Conn.Close, it still reads what was sent to it. Those messages arrive late, after
 // newer ones. Every other silent server gets a reset, and the messages in the socket are discarded.
 // Without Linux's TCP_INFO, that includes a paused one. A socket that your dialer hides can only be
 // closed.
+//
+// # Blocked writes
+//
+// A write blocks if the socket is full and its data is not held. As without the guard, it times out
+// after nats.FlusherTimeout. If the socket has accepted a part of it, the connection ends with
+// Lost. Otherwise Publish or the error handler gets the error.
+//
+// At Lost, the guard interrupts a blocked write with a deadline, and holds its rest. TLS cannot
+// write after that. So if your dialer does TLS itself, return the *tls.Conn, or give the dialer a
+// method SkipTLSHandshake that returns true. The guard then lets the write wait.
+//
+// These writes can wait longer than nats.FlusherTimeout:
+//
+//   - A write with a PING, of which the socket has accepted nothing. It waits until it is sent or
+//     held, because nats.go would discard it and still expect the PONG. It is held even above
+//     nats.ReconnectBufSize.
+//   - The first write after a stale connection works again. It waits for the held messages.
+//   - A write above nats.ReconnectBufSize, in the first 8 s after Lost. It waits up to 2 s.
+//
+// A WebSocket hides PINGs. If one times out there, Conn.Flush waits for the PONG of a later PING,
+// until the next reconnect. So give a WebSocket a nats.FlusherTimeout far above the detection time,
+// such as the default.
 //
 // # Close and Drain
 //
@@ -97,10 +114,6 @@
 // The event Closed counts them in Unconfirmed. Only Conn.Flush shows that they have arrived.
 //
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard.
-// A write blocks if the socket is full and its data cannot be held: with TLS or a WebSocket, or
-// above nats.ReconnectBufSize. nats.FlusherTimeout limits that wait, with one exception. When a
-// stale connection works again, the next write waits for the held messages while the server is
-// alive.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

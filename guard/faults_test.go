@@ -283,6 +283,12 @@ func TestTransports(t *testing.T) {
 		s := natsserver.Start(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true})
 		vanishBehindProxy(t, "tls://", s.Addr().String(), secure, nats.TLSHandshakeFirst())
 	})
+	t.Run("the program's dialer does TLS", func(t *testing.T) {
+		t.Parallel()
+		s := natsserver.Start(t, server.Options{TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true, TLSTimeout: patience.Seconds()})
+		dialer := skipsHandshake{tlsDialer{t.Context(), ca.Client()}}
+		vanishBehindProxy(t, "tls://", s.Addr().String(), nats.SetCustomDialer(dialer))
+	})
 	for scheme, o := range map[string]server.WebsocketOpts{
 		"ws://":  {NoTLS: true},
 		"wss://": {TLSConfig: ca.Server("127.0.0.1")},
@@ -296,6 +302,11 @@ func TestTransports(t *testing.T) {
 		})
 	}
 }
+
+// skipsHandshake is a dialer that keeps nats.go from adding its own TLS.
+type skipsHandshake struct{ nats.CustomDialer }
+
+func (skipsHandshake) SkipTLSHandshake() bool { return true }
 
 // vanishBehindProxy connects to a server through a proxy that becomes silent and comes back.
 func vanishBehindProxy(t *testing.T, scheme, address string, options ...nats.Option) {

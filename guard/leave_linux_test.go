@@ -28,6 +28,10 @@ import (
 // from the channel. With a nil secure, it has no TLS.
 func startPausingServer(t *testing.T, secure *tls.Config) (url string, paused <-chan net.Conn) {
 	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	return startPausingServerOn(t, l, secure)
+}
+
+func startPausingServerOn(t *testing.T, l net.Listener, secure *tls.Config) (url string, paused <-chan net.Conn) {
 	t.Cleanup(func() { l.Close() })
 	conns := make(chan net.Conn, 1)
 	go func() {
@@ -133,6 +137,37 @@ func TestCloseWithoutFlusherTimeout(t *testing.T) {
 
 // overfill is a number of messages of 1,000 bytes: twice the largest send buffer that Linux has by default.
 const overfill = 8000
+
+// TLS cannot write after a timeout, so the guard must not interrupt a blocked write to hold its rest.
+func TestDialersTLSSurvivesAPause(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	l := testenv.MustGet[net.Listener](t)(tls.Listen("tcp", "127.0.0.1:0", ca.Server("127.0.0.1")))
+	url, paused := startPausingServerOn(t, l, nil)
+	nc, r := connect(t, url, nats.SetCustomDialer(tlsDialer{t.Context(), ca.Client()}))
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	r.await(connection.EventConnected, 1)
+	go func() { // ends when the server has read the messages, or with nc
+		for range overfill {
+			_ = nc.Publish("orders", make([]byte, 1000)) // the server counts them
+		}
+	}()
+	r.awaitNow(connection.EventLost)
+
+	lines := bufio.NewScanner(c)
+	for read := 0; read < overfill; {
+		if !lines.Scan() {
+			t.Fatalf("the server has read %d of %d messages: %v", read, overfill, lines.Err())
+		}
+		switch lines.Text() {
+		case "PING":
+			fmt.Fprint(c, "PONG\r\n")
+		case "PUB orders 1000":
+			read++
+		}
+	}
+}
 
 // holdOverfill makes the guard hold that many messages for a paused server. It returns the server's side of the connection, too.
 func holdOverfill(t *testing.T, method heartbeat.Method, flusherTimeout time.Duration) (*nats.Conn, *record, net.Conn) {

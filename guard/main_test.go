@@ -1,6 +1,8 @@
 package guard_test
 
 import (
+	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"os"
@@ -111,6 +113,17 @@ func (d blind) Dial(network, address string) (net.Conn, error) {
 	}
 	nc, err := net.Dial(network, address)
 	return struct{ net.Conn }{nc}, err
+}
+
+// tlsDialer is a program's own dialer that returns TLS connections.
+type tlsDialer struct {
+	ctx    context.Context
+	config *tls.Config
+}
+
+func (d tlsDialer) Dial(network, address string) (net.Conn, error) {
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: d.config}
+	return dialer.DialContext(d.ctx, network, address)
 }
 
 // natsConnect is nats.Connect with a timeout that suffices on a busy machine. It is shorter than patience, because an

@@ -7,14 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
-	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -62,39 +57,8 @@ func TestFlushAfterTheGuardsPingTimedOut(t *testing.T) {
 				t.Fatalf("%v\n%v", err, r)
 			}
 		}
+		if r.count(connection.EventLost) > 0 {
+			t.Errorf("the guard's PING has ended the connection:\n%v", r)
+		}
 	})
-}
-
-// The guard cannot see a PING in these writes, so each timeout ends the connection.
-func TestHiddenWriteTimesOut(t *testing.T) {
-	t.Parallel()
-	ca := pki.New(t)
-	secure := natsserver.Start(t, server.Options{
-		TLSConfig:  ca.Server("127.0.0.1"),
-		TLSTimeout: patience.Seconds(),
-	})
-	websocket := natsserver.Start(t, server.Options{
-		Websocket: server.WebsocketOpts{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoTLS: true},
-	})
-	for name, tc := range map[string]struct {
-		url    string
-		option nats.Option
-	}{
-		"TLS":       {secure.ClientURL(), nats.Secure(ca.Client())},
-		"WebSocket": {websocket.PortsInfo(patience).WebSocket[0], nats.Compression(false)},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dialer := &fullOnce{next: new(net.Dialer)}
-			nc, r := connectWith(t, tc.url, guard.Config{Heartbeat: never}, tc.option, nats.SetCustomDialer(dialer))
-			r.await(connection.EventConnected, 1)
-			dialer.isFull.Store(true)
-			_ = nc.Flush() // fails, unless another write was first
-			lost := r.await(connection.EventLost, 1)
-			if lost.Loss.Cause.Stale() {
-				t.Errorf("only the heartbeat has ended the connection:\n%v", r)
-			}
-			r.awaitResumed(lost)
-			testenv.Must(t, nc.FlushTimeout(patience))
-		})
-	}
 }

@@ -63,6 +63,7 @@ type Dialled struct {
 	Conn      net.Conn
 	Address   string // as events show it
 	ReadAhead []byte // data that the guard has read from Conn, and nats.go must still get
+	IsTLS     bool   // the program's dialer has done the TLS handshake
 }
 
 // New returns a transport on which nats.go can log in.
@@ -75,6 +76,7 @@ func New(host Host, client *Client, d Dialled) *Conn {
 		suspendedBefore: liveness.Suspended(),
 	}
 	c.readAhead = d.ReadAhead
+	c.out.isAboveTLS = d.IsTLS
 	c.out.published.log = takeback.NewLog(d.Conn, &c.Activity.Sent, client.cfg.ResendUnacknowledged)
 	c.peer.server.Name = d.Address
 	c.peer.path = liveness.NewPath(d.Conn, c.Activity)

@@ -22,8 +22,8 @@
 //
 // # Published messages
 //
-// A transport is plain if it has neither TLS nor a WebSocket. Only then can it see messages, and
-// save these three kinds for the next transport:
+// A transport is plain if nats.go adds neither TLS nor a WebSocket. Only then can it see messages,
+// and save these three kinds for the next transport:
 //
 //	taken back   the socket had accepted them, but they never left the machine     published.go
 //	held         nats.go wrote them while the transport was stale, or had ended    held.go

@@ -88,10 +88,12 @@ func (h *heldWrites) appendMessages(all []byte) []byte {
 	return all
 }
 
-// startHolding makes writes go to held, also a write that is blocked now.
+// startHolding makes writes go to held. If possible, that includes a write that is blocked now.
 func (c *Conn) startHolding() {
 	c.out.mode.store(holding)
-	_ = c.Conn.SetWriteDeadline(longAgo)
+	if !c.out.isAboveTLS {
+		_ = c.Conn.SetWriteDeadline(longAgo)
+	}
 }
 
 // hold adds b[written:] to the held data. It returns false if writes are no longer held. The caller
@@ -122,6 +124,9 @@ func (c *Conn) release() {
 	}
 	_ = c.Conn.SetWriteDeadline(time.Time{})
 	n, err := c.writeSocket(h.data)
+	if isTimeout(err) && c.out.isAboveTLS {
+		err = errCutWrite(n, len(h.data))
+	}
 	h.dropSentLocked(n)
 	if err != nil {
 		_ = c.endOnError(err) // nats.go's reader gets the loss

@@ -18,6 +18,9 @@ const writeChunk = 16 << 10
 
 // writer is the state of Write.
 type writer struct {
+	// isAboveTLS is Dialled.IsTLS. The transport cannot write after a timeout then.
+	isAboveTLS bool
+
 	isBusy   atomic.Bool  // a Write is in progress
 	bytes    atomic.Int64 // that nats.go has written, including held ones
 	deadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 means none
@@ -55,6 +58,8 @@ func (w *writer) takeInterruption() bool {
 
 // discard removes b from the count. The positions of later PINGs must match the kernel's count.
 func (w *writer) discard(b []byte) { w.bytes.Add(-int64(len(b))) }
+
+func (w *writer) hasDeadline() bool { return w.deadline.Load() != 0 }
 
 func (w *writer) untilDeadline() time.Duration {
 	if deadline := w.deadline.Load(); deadline != 0 {
@@ -109,7 +114,7 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 		mustHold := c.out.isHolding()
 		if mustHold && written == 0 { // the rest of a cut write is held even above the limit
 			err := c.awaitHeldSpace()
-			if err != nil && c.mayDiscard(b) {
+			if err != nil && !c.hasPing(b) {
 				c.out.discard(b)
 				return 0, err
 			}
@@ -129,10 +134,13 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 			}
 			switch {
 			case !c.HasTriedLogin(): // the login fails, and nats.go closes the transport
-			case written == 0 && c.mayDiscard(b):
-				c.out.discard(b)
-			default: // the server has only a part of an operation, or may lack a PING
+			case written > 0: // the server has only a part of an operation
 				err = errCutWrite(written, len(b))
+			case c.hasPing(b) && c.out.hasDeadline():
+				_ = c.SetWriteDeadline(time.Time{}) // only the heartbeat limits this write now
+				continue
+			default:
+				c.out.discard(b)
 			}
 		}
 		if err == nil && written > 0 {
@@ -142,21 +150,21 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 	}
 }
 
-// mayDiscard reports whether the transport still works if nats.go discards b after a timeout.
-//
-// That is false if b has a PING. nats.go ignores the error, and would take each later PONG for the
-// answer to the PING before its own. A WebSocket hides PINGs, and TLS cannot write after a timeout.
-func (c *Conn) mayDiscard(b []byte) bool { return c.IsPlain() && !hasPing(b) }
-
 const pingOperation = "PING\r\n"
 
-func hasPing(operations []byte) bool {
-	for len(operations) > 0 {
-		length, _ := takeback.Operation(operations)
-		if string(operations[:length]) == pingOperation {
+// hasPing reports whether a write has a PING that the transport can see. Such a write must not be
+// discarded. nats.go ignores its error, and would take each later PONG for the answer to the PING
+// before its own.
+func (c *Conn) hasPing(b []byte) bool {
+	if !c.IsPlain() {
+		return false
+	}
+	for len(b) > 0 {
+		length, _ := takeback.Operation(b)
+		if string(b[:length]) == pingOperation {
 			return true
 		}
-		operations = operations[length:]
+		b = b[length:]
 	}
 	return false
 }

@@ -73,8 +73,7 @@ func TestWriteWithPingIsNotDiscarded(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			c := loggedIn(t, &nats.Options{AllowReconnect: true, ReconnectBufSize: 1})
 			if isHeldFull {
-				c.stale.Store(&staleness{loss: new(connection.Loss)})
-				c.startHolding()
+				makeStale(c)
 				_, _ = io.WriteString(c, "PONG\r\n")
 			}
 			write := func(text string) error {
@@ -85,13 +84,39 @@ func TestWriteWithPingIsNotDiscarded(t *testing.T) {
 			if err := write(message); !isTimeout(err) || c.HasEnded() {
 				t.Fatalf("a payload counts as a PING: %v", err)
 			}
+			if !isHeldFull {
+				time.AfterFunc(2*time.Second, func() { makeStale(c) })
+			}
 			err := write(message + "PING\r\n")
 			if err != nil || string(c.unsent()) != message {
 				t.Errorf("%q is unsent: %v", c.unsent(), err)
 			}
-			if c.HasEnded() == isHeldFull {
-				t.Errorf("writes are held: %v; the transport has ended with %v", isHeldFull, c.EndLoss())
+			if c.HasEnded() {
+				t.Errorf("the transport has ended with %v", c.EndLoss())
 			}
 		})
 	}
+}
+
+// makeStale makes c hold its writes, as if it had been stale for a long time.
+func makeStale(c *Conn) {
+	c.stale.Store(&staleness{loss: new(connection.Loss)})
+	c.startHolding()
+}
+
+// nats.go's deadline ends the write of the held data. TLS could never send the rest, so the next
+// transport must get it.
+func TestTimeoutAboveTLSEndsTheRelease(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const message = "PUB a 1\r\nx\r\n"
+		c := loggedIn(t, &nats.Options{AllowReconnect: true})
+		c.out.isAboveTLS = true
+		makeStale(c)
+		_, _ = io.WriteString(c, message)
+		time.AfterFunc(time.Second, func() { _ = c.SetWriteDeadline(time.Now()) })
+		c.release()
+		if !c.HasEnded() || string(c.unsent()) != message {
+			t.Errorf("%q is unsent, and the transport has ended with %v", c.unsent(), c.EndLoss())
+		}
+	})
 }
