@@ -17,7 +17,7 @@ import (
 // expected. Names and types do not show that: nats.go has changed the meaning of pBytes without
 // changing either. A list of allowed versions would turn the protection off at each new release.
 //
-// The first call tries the writes on connections in memory, which takes milliseconds. If nats.go
+// The first call tries the writes on connections in memory, which takes about 20 ms. If nats.go
 // does not react at all, it takes 5 to 10 s. Later calls return the same result.
 //
 // The check has two limits. It cannot catch a panic in one of nats.go's own goroutines. And within

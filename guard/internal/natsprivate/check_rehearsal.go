@@ -35,14 +35,7 @@ func rehearse() (err error) {
 	if err != nil {
 		return err
 	}
-	// After tryDrain, the drain closes this connection within about 100 ms. A Close before that
-	// would keep its goroutine for 5 s in older releases.
-	isDraining := false
-	defer func() {
-		if !isDraining {
-			r.own.nc.Close()
-		}
-	}()
+	defer r.own.nc.Close()
 	r.extra, err = connectToFake()
 	if err != nil {
 		return err
@@ -66,13 +59,13 @@ func rehearse() (err error) {
 		{r.tryRespond, "Respond does not use the guard's connection"},
 		{r.tryDenial, "a subscription does not keep its permission violation"},
 		{r.tryDrain, "Drain does not follow the guard's messages"},
+		{r.finishDrain, "Drain does not close the connection"},
 	} {
 		works := step.try()
 		if !works {
 			return errors.New(step.failure)
 		}
 	}
-	isDraining = true
 	return nil
 }
 
@@ -183,6 +176,16 @@ func (r *rehearsal) tryDrain() bool {
 		}
 	}
 	return r.queue.own.Sub.IsValid()
+}
+
+// finishDrain waits until the drain has closed the connection. Its last Flush takes a timer from
+// nats.go's pool. That must not happen later, because it would crash a program whose next test uses
+// testing/synctest. In older releases, Close does not prevent that Flush.
+func (r *rehearsal) finishDrain() bool {
+	r.proceed <- struct{}{}
+	// This ends the subscription at once. The drain itself would check it only after 100 ms.
+	_ = r.queue.own.Sub.AutoUnsubscribe(1)
+	return eventually(r.own.nc.IsClosed)
 }
 
 func (r *rehearsal) drainIdleQueue() bool {

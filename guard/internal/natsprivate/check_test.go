@@ -1,11 +1,13 @@
 package natsprivate
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 
 	"go.uber.org/goleak"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -28,6 +30,26 @@ func TestCheckOnABusyMachine(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+// A drain that outlives the check could get a timer of a later test in virtual time, and crash.
+func TestVirtualTimeAfterTheCheck(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each processor has its own part of a sync.Pool
+	testenv.Must(t, checkBehaviour())
+	emptyPools()
+	defer emptyPools()
+	virtualtime.Test(t, func(t *testing.T) {
+		server := testenv.MustGet[*fakeServer](t)(connectToFake())
+		defer server.nc.Close()
+		testenv.Must(t, server.nc.Flush()) // leaves a virtual timer in nats.go's pool
+	})
+	goleak.VerifyNone(t)
+}
+
+// emptyPools empties every sync.Pool, as the test kit does around a test in virtual time.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
 }
 
 func TestIsVirtualTime(t *testing.T) {
