@@ -83,17 +83,19 @@
 // after nats.FlusherTimeout. If the socket has accepted a part of it, the connection ends with
 // Lost. Otherwise Publish or the error handler gets the error.
 //
-// At Lost, the guard interrupts a blocked write with a deadline, and holds its rest. TLS cannot
-// write after that. So if your dialer does TLS itself, return the *tls.Conn, or give the dialer a
-// method SkipTLSHandshake that returns true. The guard then lets the write wait.
+// When the guard begins to hold messages, it interrupts a blocked write with a deadline. It also
+// holds them if your dialer does TLS itself, but TLS cannot write after a timeout. So return the
+// *tls.Conn, or give the dialer a method SkipTLSHandshake that returns true. The guard then lets
+// the write wait.
 //
 // These writes can wait longer than nats.FlusherTimeout:
 //
-//   - A write with a PING, of which the socket has accepted nothing. It waits until it is sent or
-//     held, because nats.go would discard it and still expect the PONG. It is held even above
-//     nats.ReconnectBufSize.
+//   - Without TLS, a write with a PING, of which the socket has accepted nothing. nats.go would
+//     discard it, and still expect the PONG. It is held even above nats.ReconnectBufSize.
 //   - The first write after a stale connection works again. It waits for the held messages.
 //   - A write above nats.ReconnectBufSize, in the first 8 s after Lost. It waits up to 2 s.
+//
+// The guard ends a connection that has been stale for 8 s, if a write is 8 s past its timeout.
 //
 // A WebSocket hides PINGs. If one times out there, Conn.Flush waits for the PONG of a later PING,
 // until the next reconnect. So give a WebSocket a nats.FlusherTimeout far above the detection time,

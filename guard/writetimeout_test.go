@@ -13,6 +13,10 @@ import (
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
+// shortFlusherTimeout ends before the guard's next PING, whose wait for nats.go's lock would stop
+// virtual time.
+const shortFlusherTimeout = time.Millisecond
+
 // fullOnce is a dialer. After isFull is set, one write times out before its first byte. A real
 // socket does that only if the previous write has filled it exactly.
 type fullOnce struct {
@@ -33,6 +37,7 @@ type fullOnceConn struct {
 func (c fullOnceConn) Write(b []byte) (int, error) {
 	wasFull := c.isFull.Swap(false)
 	if wasFull {
+		time.Sleep(shortFlusherTimeout)
 		return 0, os.ErrDeadlineExceeded
 	}
 	return c.Conn.Write(b)
@@ -45,7 +50,7 @@ func TestFlushAfterTheGuardsPingTimedOut(t *testing.T) {
 		network := new(memoryNetwork)
 		s := network.start(t)
 		dialer := &fullOnce{next: network}
-		nc, r := connect(t, s.URL(), nats.SetCustomDialer(dialer))
+		nc, r := connect(t, s.URL(), nats.SetCustomDialer(dialer), nats.FlusherTimeout(shortFlusherTimeout))
 		time.Sleep(10 * time.Second) // nats.go has answered the server's first PING
 		dialer.isFull.Store(true)
 		time.Sleep(10 * time.Second)

@@ -115,9 +115,15 @@ func (r *recovery) poll(tcp connection.TCPEvidence) {
 	if r.holds {
 		c.startHolding() // again, because nats.go may have replaced the deadline
 	}
-	// nats.go's own timeouts end a drain, unless a write holds its lock.
-	blocksDrain := c.client.IsDraining() && c.out.isBusy.Load()
-	if blocksDrain && time.Since(r.loss.At) > lines.MaxSearch {
+	if c.blocksTimeouts() && time.Since(r.loss.At) > lines.MaxSearch {
 		c.End(r.loss)
 	}
+}
+
+// blocksTimeouts reports whether a write holds nats.go's lock, and so keeps a timeout of nats.go
+// from taking effect: that of a drain, or its own. A write outlasts its deadline if it has a PING,
+// or waits for release.
+func (c *Conn) blocksTimeouts() bool {
+	isOverdue := c.out.untilDeadline() < -lines.MaxSearch
+	return c.out.isBusy.Load() && (c.client.IsDraining() || isOverdue)
 }

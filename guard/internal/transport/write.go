@@ -59,8 +59,6 @@ func (w *writer) takeInterruption() bool {
 // discard removes b from the count. The positions of later PINGs must match the kernel's count.
 func (w *writer) discard(b []byte) { w.bytes.Add(-int64(len(b))) }
 
-func (w *writer) hasDeadline() bool { return w.deadline.Load() != 0 }
-
 func (w *writer) untilDeadline() time.Duration {
 	if deadline := w.deadline.Load(); deadline != 0 {
 		return time.Until(time.Unix(0, deadline))
@@ -110,6 +108,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 
 // writeOrHold is a loop, because the transport can become stale or alive in the middle of a write.
 func (c *Conn) writeOrHold(b []byte) (written int, err error) {
+	isExtended := false
 	for {
 		mustHold := c.out.isHolding()
 		if mustHold && written == 0 { // the rest of a cut write is held even above the limit
@@ -132,12 +131,14 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 			if wasInterrupted {
 				continue
 			}
+			mayExtend := !isExtended && c.out.untilDeadline() <= 0
 			switch {
 			case !c.HasTriedLogin(): // the login fails, and nats.go closes the transport
 			case written > 0: // the server has only a part of an operation
 				err = errCutWrite(written, len(b))
-			case c.hasPing(b) && c.out.hasDeadline():
-				_ = c.SetWriteDeadline(time.Time{}) // only the heartbeat limits this write now
+			case mayExtend && c.hasPing(b):
+				isExtended = true
+				_ = c.Conn.SetWriteDeadline(time.Time{}) // recovery.poll still limits the wait
 				continue
 			default:
 				c.out.discard(b)

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
+	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -16,6 +17,7 @@ import (
 type endOnlyHost struct{ Host }
 
 func (endOnlyHost) OnEnd(*Conn, Ending) {}
+func (endOnlyHost) OnStillStale()       {}
 
 // A write blocks right after Connect. It holds nats.go's lock, so the client cannot get its drain signal before the loss.
 func TestWriteIsHeldBeforeTheDrainSignal(t *testing.T) {
@@ -96,6 +98,28 @@ func TestWriteWithPingIsNotDiscarded(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Without reconnects, writes are not held. The host may keep the stale transport for minutes, and
+// nats.go cannot close it while the write has its lock.
+func TestWriteWithPingHasALimit(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := loggedIn(t, &nats.Options{})
+		r := recovery{conn: c, loss: &connection.Loss{At: time.Now()}}
+		go func() {
+			for i := 0; i < 60 && !c.HasEnded(); i++ {
+				time.Sleep(time.Second)
+				r.poll(connection.TCPEvidence{})
+			}
+		}()
+		deadline := time.Now().Add(time.Second)
+		_ = c.SetWriteDeadline(deadline)
+		_, err := io.WriteString(c, "PING\r\n")
+		late := time.Since(deadline)
+		if err == nil || late < lines.MaxSearch || late > lines.MaxSearch+2*time.Second {
+			t.Errorf("the write has ended %v after its deadline: %v", late, err)
+		}
+	})
 }
 
 // makeStale makes c hold its writes, as if it had been stale for a long time.
