@@ -113,8 +113,8 @@ func (c *Conn) hold(b []byte, written int) (isHeld bool) {
 }
 
 // release writes the held data to the socket. If that succeeds, later writes are no longer held. If
-// the transport becomes stale again meanwhile, startHolding may interrupt the write. The rest of the
-// data then stays held.
+// the transport becomes stale again meanwhile, startHolding may interrupt the write. The rest of
+// the data then stays held.
 func (c *Conn) release() {
 	h := &c.out.held
 	h.mu.Lock()
