@@ -138,7 +138,7 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 				err = errCutWrite(written, len(b))
 			case mayExtend && c.hasPing(b):
 				isExtended = true
-				_ = c.Conn.SetWriteDeadline(time.Time{}) // recovery.poll still limits the wait
+				_ = c.Conn.SetWriteDeadline(time.Time{}) // recovery.poll ends it if c stays stale
 				continue
 			default:
 				c.out.discard(b)
