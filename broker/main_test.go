@@ -5,8 +5,6 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -21,5 +19,5 @@ func TestMain(m *testing.M) {
 	}
 	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
 	testenv.SideBySide(8)
-	goleak.VerifyTestMain(m)
+	os.Exit(testenv.Run(m))
 }

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"vigil/integration/internal/cluster"
 	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
@@ -124,7 +122,7 @@ func run(m *testing.M) int {
 
 // nothingLeft returns an error if goroutines, child processes or descriptors were left by the tests.
 func nothingLeft(before map[string]int) error {
-	err := goleak.Find()
+	err := testenv.FindLeaks()
 	if left := children(os.Getpid()); len(left) > 0 {
 		err = errors.Join(err, fmt.Errorf("children left: %v", left))
 	}

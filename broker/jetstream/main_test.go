@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
@@ -21,8 +20,7 @@ func TestMain(m *testing.M) {
 	}
 	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
 	testenv.SideBySide(24)
-	// nats.go does not always end this goroutine when the connection is closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/nats-io/nats.go/jetstream.(*jetStream).resetPendingAcksOnReconnect"))
+	os.Exit(testenv.Run(m))
 }
 
 // start starts a broker with streams in a directory. With "", the streams are only in memory.

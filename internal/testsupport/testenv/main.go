@@ -26,9 +26,21 @@ func Play(commands map[string]func(args []string) error) {
 // if goroutines still run after the tests.
 func Run(m *testing.M) int {
 	status := m.Run()
-	if err := goleak.Find(); err != nil && status == 0 {
+	if err := FindLeaks(); err != nil && status == 0 {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return status
+}
+
+// FindLeaks returns an error if other goroutines still run.
+//
+// It ignores one goroutine of nats.go. ObjectStore.Put starts it, and sets its channel to nil before it returns. If the
+// goroutine has not begun by then, it waits for ever.
+func FindLeaks() error {
+	return goleak.Find(
+		// A stack trace escapes the dot in the last element of a path.
+		goleak.IgnoreTopFunction("github.com/nats-io/nats%2ego.(*js).resetPendingAcksOnReconnect"),
+		goleak.IgnoreTopFunction("github.com/nats-io/nats.go/jetstream.(*jetStream).resetPendingAcksOnReconnect"),
+	)
 }
