@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	natsd "github.com/nats-io/nats-server/v2/server"
@@ -178,26 +179,23 @@ func heapSize() int64 {
 }
 
 func TestSlowClientSlowsOnlyItself(t *testing.T) {
-	s := startFake(t, plainInfo, nil)
-	p := start(t, Config{Servers: s.url})
-	_, slowServer := s.login(t, p)
-	client, server := s.login(t, p)
-	chunk := strings.Repeat(msg(1000), 100)
-	before := heapSize()
-	var sent atomic.Int64
-	inBackground(func() {
-		for sent.Add(int64(len(chunk))) < 1<<30 && slowServer.Send(chunk) == nil {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		_, slowServer := s.login(t, p)
+		client, server := s.login(t, p)
+		chunk := strings.Repeat(msg(1000), 100)
+		before := heapSize()
+		var sent atomic.Int64
+		inBackground(func() {
+			for sent.Add(int64(len(chunk))) < 1<<30 && slowServer.Send(chunk) == nil {
+			}
+		})
+		synctest.Wait() // all buffers are full
+		if grown := heapSize() - before; grown > 4<<20 || sent.Load() > 4<<20 {
+			t.Errorf("the heap has grown by %d bytes, and the proxy has read %d", grown, sent.Load())
 		}
+		testenv.Must(t, server.Send(msg(1)))
+		client.Exchange(t, "", "MSG")
 	})
-	// No event shows that all sockets are full, so this measures the rate until it is zero.
-	for last := int64(-1); last != sent.Load(); time.Sleep(100 * time.Millisecond) {
-		last = sent.Load()
-	}
-	if grown := heapSize() - before; grown > 4<<20 || sent.Load() > 100<<20 {
-		t.Errorf("the heap has grown by %d bytes, and the proxy has read %d", grown, sent.Load())
-	}
-	testenv.Must(t, server.Send(msg(1)))
-	client.Exchange(t, "", "MSG")
 }
 
 func TestSlownessIsNoLoss(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 
 // dialer connects to the servers of a list.
 type dialer struct {
+	network  network
 	servers  *serverList
 	tls      *tls.Config // may be nil
 	tlsFirst bool
@@ -40,7 +41,14 @@ func newDialer(cfg Config, st *status) (*dialer, error) {
 	if hasLogin {
 		st.note("", "the login in the server's URL is not used: each client logs in by itself")
 	}
-	return &dialer{servers: servers, tls: cfg.TLS, tlsFirst: cfg.TLSFirst, shuffle: cfg.Shuffle, status: st}, nil
+	return &dialer{
+		network:  cmp.Or[network](cfg.network, new(tcpNetwork)),
+		servers:  servers,
+		tls:      cfg.TLS,
+		tlsFirst: cfg.TLSFirst,
+		shuffle:  cfg.Shuffle,
+		status:   st,
+	}, nil
 }
 
 func (d *dialer) newSearch(ctx context.Context, r search.Request) *search.Search[*server] {
@@ -144,7 +152,7 @@ func (d *dialer) connect(ctx context.Context, a search.Attempt) (*server, error)
 		return nil, errOwnAddress
 	}
 	began := time.Now()
-	nc, err := new(net.Dialer).DialContext(ctx, "tcp", t.Address)
+	nc, err := d.network.DialContext(ctx, "tcp", t.Address)
 	if err != nil {
 		return nil, err
 	}

@@ -128,23 +128,24 @@ func TestDeafWindowHasEveryMissedMessage(t *testing.T) {
 
 func TestDeafWindowWaitsForLateSubscriptions(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
-	p := start(t, Config{Servers: b.URL()})
-	c := login(t, p.url, "SUB a 1\r\n")
-	p.awaitClients(t, 1)
-	b.Reset(t)
-	readRest(t, c)
-	c = login(t, p.url, "")
-	awaitLine(t, c, "PING")
-	testenv.Must(t, c.Send("PONG\r\n")) // as nats.js, which can answer before it subscribes
-	awaitLine(t, c, "PING")
-	time.Sleep(2 * subscribeTime) // the SUB must come after the proxy's timer
-	subscribed := time.Now()
-	testenv.Must(t, c.Send("SUB a 1\r\nPONG\r\n"))
-	inBackground(func() { countLines(c, "") })
-	if e := p.awaitReconnect(t); e.DeafTo.Before(subscribed) {
-		t.Errorf("the window ends %v before the SUB", subscribed.Sub(e.DeafTo))
-	}
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		c, server := s.loginWith(t, p, "SUB a 1\r\n")
+		p.awaitClients(t, 1)
+		server.Close()
+		readRest(t, c)
+		c, server = s.login(t, p)
+		answerPings(server)
+		awaitLine(t, c, "PING")
+		testenv.Must(t, c.Send("PONG\r\n")) // as nats.js, which can answer before it subscribes
+		awaitLine(t, c, "PING")
+		time.Sleep(2 * subscribeTime) // the SUB must come after the proxy's timer
+		subscribed := time.Now()
+		testenv.Must(t, c.Send("SUB a 1\r\nPONG\r\n"))
+		inBackground(func() { countLines(c, "") })
+		if e := p.awaitReconnect(t); e.DeafTo.Before(subscribed) {
+			t.Errorf("the window ends %v before the SUB", subscribed.Sub(e.DeafTo))
+		}
+	})
 }
 
 func TestDeafWindowContinuesUntilAConnectionWorks(t *testing.T) {
@@ -216,7 +217,7 @@ func TestPauseCostsNoMessage(t *testing.T) {
 			defer p.status.mu.Unlock()
 			return p.status.servers.Server == b.URL()
 		})
-		time.Sleep(100 * time.Millisecond) // the time in which a wrong move would come
+		time.Sleep(100 * time.Millisecond) // the length of the pause while the proxy could move
 	}
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)

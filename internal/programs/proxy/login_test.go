@@ -68,15 +68,15 @@ func TestLoginsPassThrough(t *testing.T) {
 
 func TestLateConnectIsAwaited(t *testing.T) {
 	t.Parallel()
-	s := startFake(t, plainInfo, nil)
-	p := start(t, Config{Servers: s.url})
-	c := rawconn.Dial(t, p.url)
-	awaitLine(t, c, "INFO")
-	testenv.Must(t, c.Send(hello[:5]))
-	time.Sleep(loginPingWait * 3 / 2) // the proxy's timer must fire in the middle of the line
-	testenv.Must(t, c.Send(hello[5:]+"PING\r\n"))
-	answerPings(s.accept(t))
-	p.awaitLog(t, "raw: connected")
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		c := p.dial(t)
+		awaitLine(t, c, "INFO")
+		testenv.Must(t, c.Send(hello[:5]))
+		time.Sleep(loginPingWait * 3 / 2) // the proxy's timer must fire in the middle of the line
+		testenv.Must(t, c.Send(hello[5:]+"PING\r\n"))
+		answerPings(s.accept(t))
+		p.awaitLog(t, "raw: connected")
+	})
 }
 
 func TestTLS(t *testing.T) {
@@ -182,7 +182,7 @@ func tryEach(t *testing.T, ca *pki.Authority, servers ...*fakeServer) (l *server
 	}
 	l, _, err := newServerList(strings.Join(urls, ","), false)
 	testenv.Must(t, err)
-	d := &dialer{servers: l, tls: ca.Client(), status: newStatus()}
+	d := &dialer{network: new(tcpNetwork), servers: l, tls: ca.Client(), status: newStatus()}
 	for _, target := range l.targets(t.Context()) {
 		found, err := d.connect(t.Context(), search.Attempt{Target: target, Connected: func() {}})
 		if lastErr = err; err == nil {

@@ -23,10 +23,12 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestMain(m *testing.M) {
@@ -81,6 +83,25 @@ func start(t *testing.T, cfg Config) *running {
 		}
 	})
 	return p
+}
+
+// inVirtualTime runs a test with a fake server and its proxy, on a network in memory. Virtual time stops while a PING waits
+// for the lock of an unfinished write, so tests of slow peers need real time.
+func inVirtualTime(t *testing.T, test func(t *testing.T, s *fakeServer, p *running)) {
+	virtualtime.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		s := startFakeOn(t, n, plainInfo, nil)
+		test(t, s, start(t, Config{Servers: s.url, network: n}))
+	})
+}
+
+// dial connects to the proxy, and sends nothing. The end of the test closes the connection.
+func (p *running) dial(t *testing.T) *rawconn.Conn {
+	t.Helper()
+	nc, err := p.dialer.network.DialContext(t.Context(), "tcp", p.Addr().String())
+	testenv.Must(t, err)
+	t.Cleanup(func() { nc.Close() })
+	return rawconn.New(nc)
 }
 
 func (p *running) record(e Event) {
@@ -228,7 +249,11 @@ type fakeServer struct {
 
 // startFake starts a fakeServer. prepare may be nil. It gets each connection after the INFO, and may begin TLS.
 func startFake(t *testing.T, info string, prepare func(net.Conn) net.Conn) *fakeServer {
-	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	return startFakeOn(t, new(tcpNetwork), info, prepare)
+}
+
+func startFakeOn(t *testing.T, n network, info string, prepare func(net.Conn) net.Conn) *fakeServer {
+	l := testenv.MustGet[net.Listener](t)(n.Listen("127.0.0.1:0"))
 	s := &fakeServer{url: "nats://" + l.Addr().String(), conns: make(chan net.Conn)}
 	var tasks sync.WaitGroup
 	serve := func(nc net.Conn) {
@@ -286,7 +311,7 @@ func (s *fakeServer) login(t *testing.T, p *running) (client, server *rawconn.Co
 // loginWith is login for a client that sends these operations before its PING.
 func (s *fakeServer) loginWith(t *testing.T, p *running, operations string) (client, server *rawconn.Conn) {
 	t.Helper()
-	client = rawconn.Dial(t, p.url)
+	client = p.dial(t)
 	testenv.Must(t, client.Send(hello+operations+"PING\r\n"))
 	server = s.accept(t)
 	awaitLine(t, server, "PING")

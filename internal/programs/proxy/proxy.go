@@ -32,6 +32,8 @@ type Config struct {
 
 	// OnEvent is called with each event, one after another. No connection waits for it.
 	OnEvent func(Event)
+
+	network network // nil means TCP
 }
 
 // acceptPause is the wait after a failed accept, for example without free file descriptors.
@@ -62,10 +64,10 @@ func Listen(cfg Config) (*Proxy, error) {
 	if p.dialer, err = newDialer(cfg, p.status); err != nil {
 		return nil, err
 	}
-	if p.listener, err = net.Listen("tcp", cfg.Listen); err != nil {
+	if p.listener, err = p.dialer.network.Listen(cfg.Listen); err != nil {
 		return nil, err
 	}
-	if p.second, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	if p.second, err = p.dialer.network.Listen("127.0.0.1:0"); err != nil {
 		p.listener.Close()
 		return nil, err
 	}
@@ -75,9 +77,7 @@ func Listen(cfg Config) (*Proxy, error) {
 }
 
 // Addr returns the address at which the proxy listens.
-func (p *Proxy) Addr() netip.AddrPort { return p.listener.Addr().(*net.TCPAddr).AddrPort() }
-
-func ipOf(a net.Addr) netip.Addr { return a.(*net.TCPAddr).AddrPort().Addr().Unmap() }
+func (p *Proxy) Addr() netip.AddrPort { return addrPortOf(p.listener.Addr()) }
 
 // addressesFor returns the addresses to announce to a client, or nil. The client keeps the address of its URL. Clients on
 // other machines get none, because they cannot reach the second port.
