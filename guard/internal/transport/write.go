@@ -20,10 +20,12 @@ const writeChunk = 16 << 10
 type writer struct {
 	// isAboveTLS is Dialled.IsTLS. The transport cannot write after a timeout then.
 	isAboveTLS bool
+	// base lets deadline use the monotonic clock, as the socket does.
+	base time.Time
 
 	isBusy   atomic.Bool  // a Write is in progress
 	bytes    atomic.Int64 // that nats.go has written, including held ones
-	deadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 means none
+	deadline atomic.Int64 // that nats.go has set, as a duration since base; 0 means none
 	mode     atomicState[writeMode]
 	buffer   atomicState[bufferState]
 
@@ -61,7 +63,7 @@ func (w *writer) discard(b []byte) { w.bytes.Add(-int64(len(b))) }
 
 func (w *writer) untilDeadline() time.Duration {
 	if deadline := w.deadline.Load(); deadline != 0 {
-		return time.Until(time.Unix(0, deadline))
+		return time.Until(w.base.Add(time.Duration(deadline)))
 	}
 	return math.MaxInt64
 }
@@ -79,7 +81,7 @@ func (c *Conn) SetWriteDeadline(t time.Time) error {
 	if t.IsZero() {
 		c.out.deadline.Store(0)
 	} else {
-		c.out.deadline.Store(t.UnixNano())
+		c.out.deadline.Store(int64(t.Sub(c.out.base)))
 	}
 	return c.Conn.SetWriteDeadline(t)
 }
