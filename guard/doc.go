@@ -96,7 +96,8 @@
 //   - A write above nats.ReconnectBufSize, in the first 8 s after Lost. It waits up to 2 s.
 //
 // The first two have no limit while the server shows signs of life. The guard ends a connection
-// that has been stale for 8 s, if a write is 8 s past its timeout.
+// that has been stale for 8 s, if a write is 8 s past its timeout. With nats.NoReconnect, that end
+// is final.
 //
 // A WebSocket hides PINGs. If one times out there, Conn.Flush waits for the PONG of a later PING,
 // until the next reconnect. So give a WebSocket a nats.FlusherTimeout far above the detection time,

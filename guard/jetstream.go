@@ -21,31 +21,34 @@ import (
 //
 // nats.go detects such a consumer by its missing heartbeats. It then repeats its request on the
 // same connection, without limit. That does not help if the server is cut off from its cluster, or
-// has lost the subscription. So the guard closes the connection, with
-// connection.CauseNotDelivering, if the consumer has got nothing for 18 s after a miss, and misses
-// another heartbeat. With nats.go's default heartbeat, that is a silence of a minute. The
-// connection stays if:
+// has lost the subscription. So the guard closes the connection if two misses are at least 18 s
+// apart, and the consumer has received nothing between them. With nats.go's default heartbeat, that
+// is a silence of a minute. The cause is connection.CauseNotDelivering. The connection stays if:
 //
-//   - messages or heartbeats wait for the consumer's handler.
+//   - messages or heartbeats wait for the function that you have passed to Consume.
 //   - other data delays them, for example a large message on a slow link. The guard checks that
 //     with a PING.
 //   - the consumer was deleted, has its maximum of waiting requests, or has no leader while
 //     JetStream as a whole works. The guard requests the consumer's info, and perhaps the
-//     account's. If the server denies the latter, the connection stays, too.
-//   - any consumer has closed this connection within the last minute. That pause doubles each time,
-//     up to an hour.
+//     account's. If the server denies the account's info, the connection stays, too.
+//   - the guard has closed this connection for any consumer within the last minute. That pause
+//     doubles each time, up to an hour.
 //   - nats.go drains, or has nats.NoReconnect.
 //
-// These checks delay handler by up to a round trip plus 250 ms, and by up to 4 s more for the
-// requests. handler gets all errors. It may be nil.
+// Call ConsumeErrHandler once for each call of Consume. The heartbeat must be 30 s or less.
+//
+// handler gets all errors, and may be nil. After a miss, the checks delay its call by up to a round
+// trip plus 250 ms, and the requests by up to 4 s more.
 //
 // The price: a cluster that has lost most of its servers looks like a server that is cut off. The
 // guard then closes a working connection, and its other subscriptions miss messages during the
-// reconnect.
+// reconnect. The same happens if a push consumer has no leader, because the guard can request only
+// the info of a pull consumer.
 //
 // To Consume an ordered consumer in a cluster, also set
 // jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it, the consumer may stay silent
-// after its server has died, and nats.go reports no error.
+// after its server has died, and nats.go reports no error. The guard may not repair an ordered
+// consumer while its server answers "no responders".
 func ConsumeErrHandler(
 	nc *nats.Conn, handler func(jetstream.ConsumeContext, error),
 ) jetstream.ConsumeErrHandler {
@@ -65,10 +68,10 @@ func ConsumeErrHandler(
 // concurrently.
 //
 // An error does not identify its consumer. So the connection stays while any subscription receives
-// messages or has a busy handler. The guard cannot request the consumer's info either: a consumer
-// without a leader, or with its maximum of waiting requests, can close a connection that receives
-// nothing else.
-func ConsumerErrors(nc *nats.Conn) func(err error) (renewed bool) {
+// messages or has a busy handler. The server's status "no responders" counts as a message here. The
+// guard cannot request the consumer's info either: a consumer without a leader, or with its maximum
+// of waiting requests, can close a connection that receives nothing else.
+func ConsumerErrors(nc *nats.Conn) func(err error) (hasClosed bool) {
 	w := &consumerWatch{nc: nc, now: time.Now}
 	return func(err error) bool { return w.report(err, consumerView{}) }
 }
@@ -83,9 +86,9 @@ type consumerWatch struct {
 
 	// Guarded by mu.
 	run          missRun
-	conn         *transport.Conn    // of run
+	conn         *transport.Conn    // on which the misses of run have occurred
 	sub          *nats.Subscription // an ordered consumer replaces it after each miss
-	noResponders uint64             // such answers to sub; they are not from the consumer
+	noResponders uint64             // the number of "no responders" statuses that sub has got
 }
 
 // report returns true if it has closed the connection.
@@ -116,11 +119,12 @@ func (w *consumerWatch) report(err error, view consumerView) bool {
 		w.endRun()
 		return false
 	}
-	isSilent = w.addMiss(c, view) // the requests have taken time
+	// Check the same miss again: a message may have arrived during the requests.
+	isSilent = w.addMiss(c, view)
 	if !isSilent || !g.isInUse(c) || !g.client.WillReconnect() {
 		return false
 	}
-	isFirst := g.consumerPause.begin(w.now())
+	isFirst := g.consumerPause.begin(w.now()) // another consumer may have begun it meanwhile
 	if isFirst {
 		g.preferOtherServer()
 		c.End(&connection.Loss{Cause: connection.CauseNotDelivering, Err: errDeafConsumer})
@@ -134,7 +138,8 @@ func isMissedHeartbeat(err error) bool {
 		errors.Is(err, nats.ErrConsumerNotActive)
 }
 
-// addMiss reports whether the consumer has got nothing on c for long enough.
+// addMiss records a miss on c. It reports whether the consumer has received nothing for
+// minConsumerSilence.
 func (w *consumerWatch) addMiss(c *transport.Conn, view consumerView) bool {
 	arrived, isBusy := view.arrivals(w.nc)
 	w.mu.Lock()
@@ -147,7 +152,7 @@ func (w *consumerWatch) addMiss(c *transport.Conn, view consumerView) bool {
 		return false
 	}
 	if view.Sub == w.sub {
-		arrived -= w.noResponders
+		arrived -= w.noResponders // these come from the server, not from the consumer
 	} else if arrived > 0 {
 		// The subscription is new, so its count began at 0. Any arrival ends the run, even if the
 		// count of the old one was the same.
@@ -185,6 +190,6 @@ var errDeafConsumer error = deafConsumer{}
 type deafConsumer struct{}
 
 func (deafConsumer) Error() string {
-	return "a JetStream consumer got no heartbeat twice in a row"
+	return "a JetStream consumer keeps missing its heartbeats"
 }
 func (deafConsumer) Unwrap() error { return nats.ErrStaleConnection }

@@ -26,11 +26,13 @@ type consumerView natsprivate.Consumer
 func (v consumerView) arrivals(nc *nats.Conn) (n uint64, isBusy bool) {
 	if v.Sub == nil {
 		subs, ok := natsprivate.Subscriptions(nc, natsprivate.Wait)
-		return atomic.LoadUint64(&nc.InMsgs), !ok || slices.ContainsFunc(subs, hasBusyHandler)
+		mayBeBusy := !ok || slices.ContainsFunc(subs, hasBusyHandler)
+		return atomic.LoadUint64(&nc.InMsgs), mayBeBusy
 	}
 	isBusy = hasBusyHandler(v.Sub)
 	delivered, err := v.Sub.Delivered()
-	return uint64(delivered), isBusy || err != nil
+	hasEnded := err != nil // a stopped consumer must not close the connection
+	return uint64(delivered), isBusy || hasEnded
 }
 
 func hasBusyHandler(sub *nats.Subscription) bool {
@@ -59,7 +61,8 @@ func (v consumerView) isExplainedByServer() bool {
 	case errors.Is(err, jetstream.ErrConsumerNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
 		return true
 	}
-	return v.mayReachJetStream() // then only the servers of this consumer are away
+	// If JetStream still answers, only the servers of this consumer are unavailable.
+	return v.mayReachJetStream()
 }
 
 // mayReachJetStream returns false if the server is cut off from its cluster, or if most of the

@@ -5,13 +5,13 @@ package guard
 import "time"
 
 const (
-	// minConsumerSilence is longer than an election.
+	// minConsumerSilence is longer than the election of a consumer's leader, which also stops its
+	// heartbeats.
 	minConsumerSilence = 18 * time.Second
-	// maxMissGap is the longest gap within a run. nats.go reports a miss after two heartbeats, of
-	// 30 s at most by default.
+	// maxMissGap is the longest time between two misses of a run. nats.go reports a miss after two
+	// heartbeat intervals, and allows 30 s for that of a pull consumer. 5 s are a margin.
 	maxMissGap = 65 * time.Second
-	// minPause and maxPause limit the time between two connections that are closed because of
-	// consumers.
+	// minPause and maxPause limit the length of a closePause.
 	minPause = time.Minute
 	maxPause = time.Hour
 )
@@ -26,7 +26,9 @@ type missRun struct {
 // add records a missed heartbeat. arrived is a count that changes with each message or heartbeat of
 // the consumer. add reports whether the run is long enough to close the connection.
 func (r *missRun) add(now time.Time, arrived uint64) bool {
-	if r.first.IsZero() || arrived != r.arrived || now.Sub(r.last) > maxMissGap {
+	hasReceived := arrived != r.arrived
+	isAfterGap := now.Sub(r.last) > maxMissGap
+	if r.first.IsZero() || hasReceived || isAfterGap {
 		*r = missRun{first: now, arrived: arrived}
 	}
 	r.last = now
@@ -49,7 +51,8 @@ func (p *closePause) begin(now time.Time) bool {
 	if now.Sub(p.until) > maxPause { // the consumers have worked for long: begin again
 		p.length = 0
 	}
-	p.length = min(max(2*p.length, minPause), maxPause)
+	doubled := 2 * p.length // the previous close has not helped for long
+	p.length = min(max(doubled, minPause), maxPause)
 	p.until = now.Add(p.length)
 	return true
 }
