@@ -18,15 +18,8 @@ import (
 // checkLedger waits until no memory is charged to any client.
 func checkLedger(t *testing.T, b *Broker) {
 	t.Helper()
-	deadline := time.After(testPatience)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for heldByAll(b) != 0 {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%d bytes are still charged", heldByAll(b))
-		}
+	if !testenv.Poll(func() bool { return heldByAll(b) == 0 }) {
+		t.Fatalf("%d bytes are still charged", heldByAll(b))
 	}
 }
 

@@ -173,15 +173,8 @@ func awaitEnd(t *testing.T, conn net.Conn) {
 // awaitCount waits until the broker has n clients.
 func awaitCount(t *testing.T, b *Broker, n int) {
 	t.Helper()
-	deadline := time.After(testPatience)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for len(b.clients.all()) != n {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%d clients, want %d", len(b.clients.all()), n)
-		}
+	if !testenv.Poll(func() bool { return len(b.clients.all()) == n }) {
+		t.Fatalf("%d clients, want %d", len(b.clients.all()), n)
 	}
 }
 

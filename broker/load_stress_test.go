@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestStress runs publishers, stable subscribers, and subscribers that keep subscribing and
@@ -93,9 +95,7 @@ func (s *stress) run() {
 	s.over.Store(true)
 	restless.Wait()
 	const want = stressPublishers * stressMessages
-	deadline := time.Now().Add(testPatience)
-	for tick := time.NewTicker(time.Millisecond); s.queued.Load() < want && time.Now().Before(deadline); <-tick.C {
-	}
+	testenv.Poll(func() bool { return s.queued.Load() >= want })
 	for _, q := range queues {
 		rawFlushed := q.end()
 		s.report(rawFlushed)

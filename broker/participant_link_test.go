@@ -16,6 +16,7 @@ import (
 )
 
 // startNarrowLink forwards one connection to an address, at about 40 kB/s in each direction. It returns its own address.
+// It needs real time, because a leaf node works only with TCP: it asks the kernel about a slow link.
 func startNarrowLink(t *testing.T, to string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)

@@ -5,11 +5,11 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 
 	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -77,22 +77,10 @@ func (r *rival) dial() (net.Conn, error) {
 
 // await waits until the broker has want connected clients.
 func (r *rival) await(want int) error {
-	if r.connected() == want {
-		return nil
+	if !testenv.Poll(func() bool { return r.connected() == want }) {
+		return fmt.Errorf("%s serves %d clients, want %d", r.name, r.connected(), want)
 	}
-	tick := time.NewTicker(100 * time.Microsecond)
-	defer tick.Stop()
-	late := time.After(patience)
-	for {
-		select {
-		case <-tick.C:
-			if r.connected() == want {
-				return nil
-			}
-		case <-late:
-			return fmt.Errorf("%s serves %d clients, want %d", r.name, r.connected(), want)
-		}
-	}
+	return nil
 }
 
 // alteredConn is a connection that changes the text in both directions.

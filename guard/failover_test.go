@@ -147,6 +147,7 @@ func TestTrialLoginUsesPresentOptions(t *testing.T) {
 }
 
 // The server hangs, and its kernel acknowledges data. Messages that are published after EventLost use the next connection.
+// The test needs the kernel, which makes the server look paused.
 func TestPublishedAfterTheLoss(t *testing.T) {
 	t.Parallel()
 	first, second := natstest.Start(t), natstest.Start(t)

@@ -261,23 +261,26 @@ func TestServerInProcess(t *testing.T) {
 	})
 }
 
-// The guard works with TLS, handshake first and WebSockets.
-func TestTransports(t *testing.T) {
-	t.Parallel()
-	ca := pki.New(t)
-	secure := nats.Secure(ca.Client())
-	t.Run("TLS", func(t *testing.T) {
-		t.Parallel()
-		b := natstest.Start(t, natstest.Config{Config: brokertest.Config{TLS: true}})
+func TestServerWithTLSVanishes(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b, dialer := startInMemory(t, natstest.Config{Config: brokertest.Config{TLS: true}})
 		roots := x509.NewCertPool()
 		roots.AddCert(b.CA())
-		nc, r := connect(t, b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}))
+		nc, r := connect(t, b.URL(), dialer, nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}))
 		r.await(connection.EventConnected, 1)
 		if s := guard.Status(nc); s.TLS != "TLS 1.3" {
 			t.Errorf("%+v", s)
 		}
-		vanish(t, b, r)
+		vanish(t, b.Broker, r)
 	})
+}
+
+// The guard works with handshake first and WebSockets. These cases have real sockets, because the guard asks the kernel
+// about the socket below each kind of transport.
+func TestTransports(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	secure := nats.Secure(ca.Client())
 	t.Run("handshake first", func(t *testing.T) {
 		t.Parallel()
 		s := natsserver.Start(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true})

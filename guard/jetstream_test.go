@@ -70,22 +70,22 @@ func (n *numbers) await(t *testing.T, last int) {
 // publishing, pull, push and ordered consumers, a key-value watch, an object store, a service.
 func TestJetStreamContinues(t *testing.T) {
 	t.Parallel()
-	cfg := brokertest.Config{DropPackets: dropsPackets}
-	t.Run("nats-server", func(t *testing.T) {
+	t.Run("nats-server", func(t *testing.T) { // its streams need real time
 		t.Parallel()
+		cfg := brokertest.Config{DropPackets: dropsPackets}
 		testJetStreamGoesOn(t, natstest.Start(t, natstest.Config{JetStream: true, Config: cfg}))
 	})
-	t.Run("vigil", func(t *testing.T) {
-		t.Parallel()
+	runInVirtualTime(t, "vigil", func(t *testing.T) {
 		dir := t.TempDir()
-		testJetStreamGoesOn(t, brokertest.StartBackend(t, func(addr net.Addr) (brokertest.Backend, error) {
+		b := brokertest.StartBackend(t, func(addr net.Addr) (brokertest.Backend, error) {
 			return embedded.Start(broker.Config{Participants: []broker.Participant{streams.New(streams.Config{Dir: dir})}}, faultproxy.Login{}, addr)
-		}, cfg))
+		}, brokertest.Config{})
+		testJetStreamGoesOn(t, b, nats.InProcessServer(b))
 	})
 }
 
-func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
-	nc, r := connect(t, b.URL())
+func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker, options ...nats.Option) {
+	nc, r := connect(t, b.URL(), options...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	js := testenv.MustGet[jetstream.JetStream](t)(jetstream.New(nc))

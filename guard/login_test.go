@@ -69,6 +69,7 @@ func TestTLSNameOfDiscoveredServer(t *testing.T) {
 }
 
 // For an IP address that the program has given, nats.go checks that address, and not the name of the server in use.
+// The test needs the system's resolver for that name.
 func TestTLSNameOfGivenAddress(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)

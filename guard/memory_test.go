@@ -58,8 +58,8 @@ func (n *memoryNetwork) Dial(_, address string) (net.Conn, error) {
 }
 
 // startInMemory starts a single server. Clients reach it only with the option dialer.
-func startInMemory(t *testing.T) (s memoryServer, dialer nats.Option) {
+func startInMemory(t *testing.T, cfg ...natstest.Config) (s memoryServer, dialer nats.Option) {
 	t.Helper()
 	network := new(memoryNetwork)
-	return network.start(t), nats.SetCustomDialer(network)
+	return network.start(t, cfg...), nats.SetCustomDialer(network)
 }

@@ -2,10 +2,11 @@ package guard_test
 
 import (
 	"bufio"
-	"io"
+	"context"
+	"fmt"
 	"net"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -23,32 +24,39 @@ func TestOldDataDoesNotResume(t *testing.T) {
 			t.Parallel()
 			l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 			defer l.Close()
-			go func() { // The server reads nothing after the login. It ends with the test.
-				c, err := l.Accept()
-				if err != nil {
-					return
-				}
-				defer c.Close()
-				_, _ = io.WriteString(c, "INFO {\"server_id\":\"A\",\"max_payload\":1048576}\r\n")
-				for lines := bufio.NewScanner(c); lines.Scan() && lines.Text() != "PING"; {
-				}
-				// The first PING makes the reader wait for nats.go's lock. The second one stays in the kernel.
-				for _, line := range []string{"PONG\r\n", "PING\r\n", "PING\r\n"} {
-					_, _ = io.WriteString(c, line)
-					time.Sleep(500 * time.Millisecond) // no event shows that nats.go's writer or reader is blocked
-				}
-				<-t.Context().Done()
-			}()
+			go sendOldData(t.Context(), l)
+			options := append(options, nats.ReconnectBufSize(2*floodSize)) // so that the reader's PONG can be held, too
 			nc, r := connect(t, "nats://"+l.Addr().String(), options...)
-			go func() { // ends when nc is closed or its buffer is full
-				for nc.Publish("flood", make([]byte, 16<<10)) == nil && r.count(connection.EventLost) == 0 {
-				}
-			}()
+			r.await(connection.EventConnected, 1)
+			reconnecting := nc.StatusChanged(nats.RECONNECTING)
+			testenv.Must(t, nc.Publish("flood", make([]byte, floodSize)))
 			r.await(connection.EventLost, 1)
-			time.Sleep(time.Second) // the time in which a wrong EventResumed would come
+			testenv.Await(t, "the end of the stale connection", reconnecting)
 			if r.count(connection.EventResumed) > 0 {
 				t.Errorf("resumed, although the server has sent nothing since the loss:\n%v", r)
 			}
 		})
 	}
+}
+
+// floodSize is the size of a message that does not fit into the sockets.
+const floodSize = 16 << 20
+
+// sendOldData serves one client, until ctx ends. It stops reading when a message begins, and then sends its last data.
+func sendOldData(ctx context.Context, l net.Listener) {
+	c, err := l.Accept()
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	fmt.Fprintf(c, `INFO {"server_id":"A","max_payload":%d}`+"\r\n", floodSize)
+	lines := bufio.NewScanner(c)
+	for lines.Scan() && !strings.HasPrefix(lines.Text(), "PUB") {
+		if lines.Text() == "PING" {
+			fmt.Fprint(c, "PONG\r\n")
+		}
+	}
+	// The PING makes the reader wait for nats.go's lock. It reads 32 KiB at once, so the rest stays in the kernel.
+	fmt.Fprint(c, "PING\r\n"+strings.Repeat("+OK\r\n", 7000))
+	<-ctx.Done()
 }

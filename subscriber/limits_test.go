@@ -14,8 +14,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/broker/brokertest"
+	"vigil/broker/brokertest/natstest"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/internal/testsupport/testenv/natsserver"
@@ -122,7 +123,6 @@ func replayLimits(t *testing.T, keep keeper) {
 		stream   object
 		consumer object // made by another program
 		wrong    string // the error has it, if there is one
-		pace     time.Duration
 	}{
 		"max_request_batch":           {server: server.JSLimitOpts{MaxRequestBatch: 7}},
 		"max_request_batch of 1":      {server: server.JSLimitOpts{MaxRequestBatch: 1}},
@@ -137,7 +137,7 @@ func replayLimits(t *testing.T, keep keeper) {
 		"max_bytes":                   {consumer: object{"max_bytes": 200}},
 		"max_bytes under a message":   {consumer: object{"max_bytes": 10}},
 		"max_waiting":                 {consumer: object{"max_waiting": 1}},
-		"ack_wait":                    {consumer: object{"ack_wait": 6 * time.Second}, pace: 7 * time.Second},
+		"ack_wait":                    {consumer: object{"ack_wait": 6 * time.Second}},
 		"inactive_threshold":          {consumer: object{"inactive_threshold": 2 * time.Second}},
 		"max_ack_pending":             {consumer: object{"max_ack_pending": 1000}, wrong: "max_ack_pending is 1000"},
 		"deliver_subject":             {consumer: object{"deliver_subject": "x"}, wrong: "pushes"},
@@ -152,9 +152,6 @@ func replayLimits(t *testing.T, keep keeper) {
 				kind, opts = "durable", append(opts, subscriber.Durable("billing"))
 			}
 			t.Run(kind+", "+name, func(t *testing.T) {
-				if c.pace > 0 {
-					testenv.NeedAll(t) // TestReplayKeepsAMessageInProgress checks this in virtual time
-				}
 				t.Parallel()
 				limited := func(t testing.TB, dir string, _ int) (string, func()) {
 					s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: dir, JetStreamLimits: c.server})
@@ -191,63 +188,54 @@ func replayLimits(t *testing.T, keep keeper) {
 					t.Fatal(err)
 				}
 				b.store(t, "a", 0, messages)
-				if c.pace == 0 && durable {
+				if durable {
 					expect(t, s, 0, messages)
 					return
 				}
-				if !durable { // another consumer has to begin, too
-					expect(t, s, 0, messages/2)
-					way.cut()
-					ev.Next(t, subscriber.EventResumed)
-					b.store(t, "a", messages, 2*messages)
-					expect(t, s, messages/2, 2*messages)
-					return
-				}
-				for range s.Messages(within(t)) {
-					time.Sleep(c.pace)
-					if info := b.api(t, "CONSUMER.INFO.S.billing", nil); info["num_redelivered"] != 0.0 {
-						t.Errorf("a message in progress was delivered again: %v", info)
-					}
-					return
-				}
+				expect(t, s, 0, messages/2)
+				way.cut() // another consumer has to begin, too
+				ev.Next(t, subscriber.EventResumed)
+				b.store(t, "a", messages, 2*messages)
+				expect(t, s, messages/2, 2*messages)
 			})
 		}
 	}
 }
 
-// A loop handles a message for much longer than the consumer's ack_wait. The broker does not deliver it again.
+// A loop handles a message for longer than the consumer's ack_wait. The broker does not deliver it again.
 func TestReplayKeepsAMessageInProgress(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
-		const address, ackWait = "broker:4222", time.Second
-		network := memnet.New()
-		l, err := network.Listen(address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ours, err := broker.Start(broker.Config{Listener: l, Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: t.TempDir()})}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = ours.Shutdown(context.Background()) })
-		b := &streaming{pub: connectPublisher(t, address, publisher.Config{Dial: network.DialContext})}
-		b.add(t, "S", nil, "a")
-		b.api(t, "CONSUMER.CREATE.S.billing.a", map[string]any{"stream_name": "S", "config": map[string]any{
-			"name": "billing", "durable_name": "billing", "ack_policy": "explicit", "deliver_policy": "all",
-			"replay_policy": "instant", "filter_subject": "a", "max_ack_pending": 1, "ack_wait": ackWait}})
-		s := replaying(t, connectReplay(t, address, subscriber.Config{Dial: network.DialContext}), "a", subscriber.Durable("billing"))
-		b.store(t, "a", 0, 3)
-		for _, err := range s.Messages(within(t)) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(10 * ackWait)
-			if info := b.api(t, "CONSUMER.INFO.S.billing", nil); info["num_redelivered"] != 0.0 {
-				t.Errorf("a message in progress was delivered again: %v", info)
-			}
-			break
-		}
+	t.Run("vigil", func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
+			streams := jetstream.New(jetstream.Config{Dir: t.TempDir()})
+			cfg := broker.Config{Participants: []broker.Participant{streams}}
+			keepMessageInProgress(t, brokertest.Start(t, brokertest.Config{Broker: cfg}), time.Second, 10*time.Second)
+		})
 	})
+	t.Run("nats-server", func(t *testing.T) {
+		testenv.NeedAll(t) // its streams need real time
+		keepMessageInProgress(t, natstest.Start(t, natstest.Config{JetStream: true}), 6*time.Second, 7*time.Second)
+	})
+}
+
+func keepMessageInProgress(t *testing.T, server *brokertest.Broker, ackWait, work time.Duration) {
+	b := &streaming{pub: connectPublisher(t, server.URL(), publisher.Config{Dial: server.Dial})}
+	b.add(t, "S", nil, "a")
+	b.api(t, "CONSUMER.CREATE.S.billing.a", map[string]any{"stream_name": "S", "config": map[string]any{
+		"name": "billing", "durable_name": "billing", "ack_policy": "explicit", "deliver_policy": "all",
+		"replay_policy": "instant", "filter_subject": "a", "max_ack_pending": 1, "ack_wait": ackWait}})
+	s := replaying(t, connectReplay(t, server.URL(), subscriber.Config{Dial: server.Dial}), "a", subscriber.Durable("billing"))
+	b.store(t, "a", 0, 3)
+	for _, err := range s.Messages(within(t)) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(work) // the length of the work on the message
+		if info := b.api(t, "CONSUMER.INFO.S.billing", nil); info["num_redelivered"] != 0.0 {
+			t.Errorf("a message in progress was delivered again: %v", info)
+		}
+		break
+	}
 }
 
 // If a consumer refuses a request that respects all known limits, the loop gets an error. The same happens with a push

@@ -850,21 +850,13 @@ func TestReplayInACluster(t *testing.T) {
 	running := natsserver.StartCluster(t, options...)
 	urls := fmt.Sprintf("%s,%s,%s", urlOf(running[0]), urlOf(running[1]), urlOf(running[2]))
 	b := &streaming{pub: connectPublisher(t, urls, publisher.Config{})}
-	patience := within(t)
 	create := []byte(`{"name":"ORDERS","subjects":["orders.>"],"num_replicas":3,"storage":"file"}`)
-	for {
-		ctx, cancel := context.WithTimeout(within(t), 2*time.Second)
+	testenv.Eventually(t, "a leader that creates the stream", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
 		reply, err := b.pub.Request(ctx, "$JS.API.STREAM.CREATE.ORDERS", create)
-		cancel()
-		if err == nil && !strings.Contains(string(reply.Data), `"error"`) {
-			break
-		}
-		select {
-		case <-time.After(50 * time.Millisecond): // until there is a leader
-		case <-patience.Done():
-			t.Fatal(err)
-		}
-	}
+		return err == nil && !strings.Contains(string(reply.Data), `"error"`)
+	})
 	sub := connectReplay(t, urls, subscriber.Config{})
 	s := replaying(t, sub, "orders.>")
 	kept := replaying(t, sub, "orders.>", subscriber.Durable("billing"))

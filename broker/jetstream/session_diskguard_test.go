@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -18,7 +19,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store/vfs"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 const mb = 1 << 20
@@ -69,37 +72,41 @@ func TestFullDiskIsReportedOnce(t *testing.T) {
 // While the disk is full, new messages for streams on disk are refused, and those for streams in
 // memory are stored. A message larger than the free space is refused before it is written.
 func TestFullDisk(t *testing.T) {
-	streams := New(Config{Dir: t.TempDir()}).(*streamService)
-	var free atomic.Int64
-	free.Store(100 * mb)
-	streams.diskGuard.space = func(string) vfs.Space { return vfs.Space{Free: free.Load(), Size: 200 * mb} }
-	b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{streams}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stop(t, b)
-	nc := connect(t, b.URL())
-	defer nc.Close()
-	for _, storage := range []string{"file", "memory"} {
-		if got := ask(t, nc, fmt.Sprintf(`$JS.API.STREAM.CREATE.%s {"name":%[1]q,"storage":%[1]q}`, storage)); got["error"] != nil {
-			t.Fatal(got)
+	virtualtime.Test(t, func(t *testing.T) {
+		streams := New(Config{Dir: t.TempDir()}).(*streamService)
+		var free atomic.Int64
+		free.Store(100 * mb)
+		streams.diskGuard.space = func(string) vfs.Space { return vfs.Space{Free: free.Load(), Size: 200 * mb} }
+		network := memnet.New()
+		l := testenv.MustGet[net.Listener](t)(network.Listen("127.0.0.1:4222"))
+		b, err := broker.Start(broker.Config{Listener: l, Participants: []broker.Participant{streams}})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	large := " " + strings.Repeat("x", mb/2)
-	for _, step := range []struct {
-		free  int64
-		text  string
-		taken bool
-	}{{100 * mb, "", true}, {9 * mb, "", false}, {10*mb + 10_000, "", true}, {10*mb + 10_000, large, false}, {12 * mb, large, true}, {0, "", false}, {20 * mb, "", true}} {
-		free.Store(step.free)
-		time.Sleep(maxMeasurementAge) // the input: the next message finds a measurement of at least this age
-		if got := ask(t, nc, "file"+step.text); (got["error"] == nil) != step.taken || !step.taken && got["error"].(map[string]any)["err_code"] != 10023. {
-			t.Errorf("with %d bytes free, storing %d bytes: %v", step.free, len(step.text), got)
+		defer stop(t, b)
+		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(l.Addr().String(), nats.SetCustomDialer(network)))
+		defer nc.Close()
+		for _, storage := range []string{"file", "memory"} {
+			if got := ask(t, nc, fmt.Sprintf(`$JS.API.STREAM.CREATE.%s {"name":%[1]q,"storage":%[1]q}`, storage)); got["error"] != nil {
+				t.Fatal(got)
+			}
 		}
-		if got := ask(t, nc, "memory"); got["error"] != nil {
-			t.Errorf("with %d bytes free, storing in memory: %v", step.free, got)
+		large := " " + strings.Repeat("x", mb/2)
+		for _, step := range []struct {
+			free  int64
+			text  string
+			taken bool
+		}{{100 * mb, "", true}, {9 * mb, "", false}, {10*mb + 10_000, "", true}, {10*mb + 10_000, large, false}, {12 * mb, large, true}, {0, "", false}, {20 * mb, "", true}} {
+			free.Store(step.free)
+			time.Sleep(maxMeasurementAge) // the next message finds a measurement of at least this age
+			if got := ask(t, nc, "file"+step.text); (got["error"] == nil) != step.taken || !step.taken && got["error"].(map[string]any)["err_code"] != 10023. {
+				t.Errorf("with %d bytes free, storing %d bytes: %v", step.free, len(step.text), got)
+			}
+			if got := ask(t, nc, "memory"); got["error"] != nil {
+				t.Errorf("with %d bytes free, storing in memory: %v", step.free, got)
+			}
 		}
-	}
+	})
 }
 
 // Streams can use most of a small disk. If it is full, /healthz returns 503. After a purge or the

@@ -86,7 +86,7 @@ func storeFails(t *testing.T, later bool) {
 	}
 	var stored []uint64
 	failed := 0
-	put := func() {
+	put := func() (isStored bool) {
 		begun := time.Now()
 		seq, err := kv.Put(ctx, "key", make([]byte, 1000))
 		var refused *jetstream.APIError
@@ -97,8 +97,8 @@ func storeFails(t *testing.T, later bool) {
 			t.Fatalf("after %v: %v", time.Since(begun), err)
 		default:
 			failed++
-			time.Sleep(5 * time.Millisecond) // saves CPU time until the store is open
 		}
+		return err == nil
 	}
 	for failed == 0 {
 		put()
@@ -120,8 +120,8 @@ func storeFails(t *testing.T, later bool) {
 	if err := os.RemoveAll(blocked); err != nil {
 		t.Fatal(err)
 	}
-	for before := len(stored); len(stored) < before+40; {
-		put()
+	for range 40 {
+		testenv.Eventually(t, "a stored message", put)
 	}
 	last := stored[len(stored)-1]
 	for name, messages := range received {

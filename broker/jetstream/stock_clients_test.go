@@ -229,9 +229,9 @@ func (d *recorder) receive(what string, sub *nats.Subscription, count int) {
 		}
 		d.record(what, m.Subject, string(m.Data), m.Header, meta.Sequence, meta.NumPending, meta.NumDelivered, meta.Stream)
 	}
-	if m, err := sub.NextMsg(20 * time.Millisecond); err == nil {
-		d.record(what+" has more", m.Subject, string(m.Data))
-	}
+	_, err := sub.ConsumerInfo() // its answer follows the messages that the consumer has sent
+	more, _, _ := sub.Pending()
+	d.record(what+" has more", more, err)
 }
 
 func subscribes(d *recorder) {
@@ -585,11 +585,8 @@ func keepsValues(d *recorder) {
 	d.record("purge deletes", kv.PurgeDeletes(d.ctx, jetstream.DeleteMarkersOlderThan(-1)))
 	status, err := kv.Status(d.ctx)
 	d.record("status", err, status.Values(), status.History(), status.TTL(), status.Bucket(), status.IsCompressed())
-	select {
-	case e := <-w.Updates():
-		entry("watched more", e, nil)
-	case <-time.After(200 * time.Millisecond):
-	}
+	revision("marker")(kv.PutString(d.ctx, "marker", ""))
+	watched() // an update too many would come before the marker
 	d.record("stop", w.Stop(), d.js.DeleteKeyValue(d.ctx, "B"), d.js.DeleteKeyValue(d.ctx, "B"))
 }
 
@@ -654,11 +651,9 @@ func keepsObjects(d *recorder) {
 	}
 	status, err := store.Status(d.ctx)
 	d.record("status", err, status.Size(), status.Sealed(), status.Bucket())
-	select {
-	case i := <-watcher.Updates():
-		d.record("watched more", i)
-	case <-time.After(200 * time.Millisecond):
-	}
+	i, err = store.PutString(d.ctx, "marker", "x")
+	info("marker", i, err)
+	watched() // an update too many would come before the marker
 	_, err = store.PutBytes(d.ctx, "too large", make([]byte, 2<<20))
 	d.record("too large", err)
 	d.record("seal", watcher.Stop(), store.Seal(d.ctx))

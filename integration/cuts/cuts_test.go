@@ -79,7 +79,8 @@ func (k *cutter) dial(ctx context.Context, network, address string) (net.Conn, e
 	return c, nil
 }
 
-// cutConn is a connection that ends after a number of bytes.
+// cutConn is a connection that ends after a number of bytes. It is a real socket, because the kernel decides which data a RST
+// discards.
 type cutConn struct {
 	*net.TCPConn
 	cutter      *cutter

@@ -213,11 +213,4 @@ func background(t *testing.T, work func(context.Context)) (stop func()) {
 }
 
 // becomesTrue waits for up to recoveryTimeout. Unlike testenv.Eventually, it leaves the verdict to the checker.
-func becomesTrue(holds func() bool) bool {
-	for start := time.Now(); time.Since(start) < recoveryTimeout; time.Sleep(interval) {
-		if holds() {
-			return true
-		}
-	}
-	return false
-}
+func becomesTrue(holds func() bool) bool { return testenv.PollFor(recoveryTimeout, holds) }

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
@@ -128,6 +129,19 @@ func answer(t *testing.T, at netip.AddrPort, f func(net.Conn)) (addr string, sto
 	t.Helper()
 	l, err := net.Listen("tcp", at.String())
 	testenv.Must(t, err)
+	return answerOn(t, l, f)
+}
+
+// answerInMemory is answer for a test in virtual time. Clients must dial with the network.
+func answerInMemory(t *testing.T, f func(net.Conn)) (addr string, network *memnet.Network) {
+	t.Helper()
+	network = memnet.New()
+	l := testenv.MustGet[net.Listener](t)(network.Listen("127.0.0.1:4222"))
+	addr, _ = answerOn(t, l, f)
+	return addr, network
+}
+
+func answerOn(t *testing.T, l net.Listener, f func(net.Conn)) (addr string, stop func()) {
 	var mu sync.Mutex
 	open := make(map[net.Conn]bool)
 	ended := false

@@ -87,14 +87,9 @@ func TestLameDuckBehindAService(t *testing.T) {
 			publish := func(n uint64) {
 				testenv.Must(t, p.PublishSync(withTimeout(t), "n", binary.BigEndian.AppendUint64(nil, n)))
 			}
-			for reached := false; !reached; { // until the servers have the subscription
-				publish(0)
-				select {
-				case <-got:
-					reached = true
-				case <-time.After(10 * time.Millisecond):
-				}
-			}
+			testenv.Eventually(t, "the subscription at the other server", func() bool {
+				return other.GlobalAccount().SubscriptionInterest("n")
+			})
 			var nodes []string
 			for range back {
 				nodes = append(nodes, old.Addr().String())

@@ -11,6 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -56,36 +57,42 @@ func TestLargeLimits(t *testing.T) {
 // RetryCap limits every wait, whatever the reason.
 func TestRetryCapLimitsEveryWait(t *testing.T) {
 	t.Parallel()
-	servers := map[string]func(t *testing.T, at netip.AddrPort){
-		"ends each login": func(t *testing.T, at netip.AddrPort) {
-			answer(t, at, func(c net.Conn) {
-				_, _ = io.WriteString(c, `INFO {"server_id":"x","version":"2.15.2","proto":1,"max_payload":1048576}`+"\r\n-ERR 'maximum connections exceeded'\r\n")
-			})
+	const info = `INFO {"server_id":"x","version":"2.15.2","proto":1,"max_payload":1048576}` + "\r\n"
+	servers := map[string]func(net.Conn){
+		"ends each login": func(c net.Conn) {
+			_, _ = io.WriteString(c, info+"-ERR 'maximum connections exceeded'\r\n")
 		},
-		"ends each login late": func(t *testing.T, at netip.AddrPort) {
-			answer(t, at, func(c net.Conn) {
-				_, _ = io.WriteString(c, `INFO {"server_id":"x","version":"2.15.2","proto":1,"max_payload":1048576}`+"\r\n")
-				tick := time.NewTimer(300 * time.Millisecond)
-				defer tick.Stop()
-				<-tick.C
-			})
+		"ends each login late": func(c net.Conn) {
+			_, _ = io.WriteString(c, info)
+			time.Sleep(300 * time.Millisecond)
 		},
 	}
-	for fault, make := range faultyHosts {
-		servers[fault] = make
-	}
-	for fault, make := range servers {
-		for _, longest := range []time.Duration{20 * time.Millisecond, 200 * time.Millisecond} {
+	for _, longest := range []time.Duration{20 * time.Millisecond, 200 * time.Millisecond} {
+		check := func(t *testing.T, addr string, cfg subscriber.Config) {
+			cfg.NoWait = true
+			cfg.RetryCap = longest
+			cfg.AttemptTimeout = 350 * time.Millisecond
+			_, events := connectSubscriber(t, "nats://"+addr, cfg)
+			for range 6 {
+				if e := events.Next(t, connection.EventRetrying); e.Next.Sub(e.At) > longest {
+					t.Errorf("waits for %v:\n%s", e.Next.Sub(e.At), events)
+				}
+			}
+		}
+		for fault, serve := range servers {
+			t.Run(fault+", "+longest.String(), func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
+					addr, network := answerInMemory(t, serve)
+					check(t, addr, subscriber.Config{Dial: network.DialContext})
+				})
+			})
+		}
+		for fault, make := range faultyHosts {
 			t.Run(fault+", "+longest.String(), func(t *testing.T) {
 				t.Parallel()
 				where := netip.AddrPortFrom(address(t), freePort(t))
 				make(t, where)
-				_, events := connectSubscriber(t, "nats://"+where.String(), subscriber.Config{NoWait: true, RetryCap: longest, AttemptTimeout: 350 * time.Millisecond})
-				for range 6 {
-					if e := events.Next(t, connection.EventRetrying); e.Next.Sub(e.At) > longest {
-						t.Errorf("waits for %v:\n%s", e.Next.Sub(e.At), events)
-					}
-				}
+				check(t, where.String(), subscriber.Config{})
 			})
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -207,20 +208,21 @@ func TestServerPutIntoPlainInfo(t *testing.T) {
 
 // By default, an attempt to connect may last as long as there is progress. AttemptTimeout limits the whole attempt.
 func TestAttemptTimeoutLimitsEverything(t *testing.T) {
-	t.Parallel()
-	// The server sends one byte of a long INFO at a time, so there is always progress.
-	slow, _ := answer(t, local, func(c net.Conn) {
-		tick := time.NewTicker(20 * time.Millisecond)
-		defer tick.Stop()
-		for text := "INFO {" + strings.Repeat(" ", 10_000); text != ""; text = text[1:] {
-			if _, err := io.WriteString(c, text[:1]); err != nil {
-				return
+	virtualtime.Test(t, func(t *testing.T) {
+		// The server sends one byte of a long INFO at a time, so there is always progress.
+		slow, network := answerInMemory(t, func(c net.Conn) {
+			tick := time.NewTicker(20 * time.Millisecond)
+			defer tick.Stop()
+			for text := "INFO {" + strings.Repeat(" ", 10_000); text != ""; text = text[1:] {
+				if _, err := io.WriteString(c, text[:1]); err != nil {
+					return
+				}
+				<-tick.C
 			}
-			<-tick.C
+		})
+		_, err := subscriber.Connect(withTimeout(t), "nats://"+slow, subscriber.Config{Dial: network.DialContext, AttemptTimeout: 300 * time.Millisecond})
+		if loss, ok := errors.AsType[*connection.Loss](err); !ok || loss.Cause != connection.CauseTimeout || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%v", err)
 		}
 	})
-	_, err := subscriber.Connect(withTimeout(t), "nats://"+slow, subscriber.Config{AttemptTimeout: 300 * time.Millisecond})
-	if loss, ok := errors.AsType[*connection.Loss](err); !ok || loss.Cause != connection.CauseTimeout || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v", err)
-	}
 }

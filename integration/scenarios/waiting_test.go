@@ -76,7 +76,7 @@ func TestConnectIsEndedByItsContext(t *testing.T) {
 	}
 }
 
-// endingBy returns a context that soon ends with this error.
+// endingBy returns a context that soon ends with this error. It may end at any step of Connect: the result must be the same.
 func endingBy(t *testing.T, err error) (context.Context, context.CancelFunc) {
 	if err == context.DeadlineExceeded {
 		return context.WithTimeout(t.Context(), 150*time.Millisecond)

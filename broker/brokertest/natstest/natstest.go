@@ -9,7 +9,8 @@
 // [Reload] changes the configuration while clients are connected. [Server] returns the
 // *server.Server, for everything else that nats-server can do.
 //
-// A single server also works in a testing/synctest bubble, but a cluster does not. In a bubble,
+// A single server also works in a testing/synctest bubble, but a cluster does not. Nor does a stream:
+// nats-server then waits on a channel from outside the bubble, which stops virtual time. In a bubble,
 // LameDuck stops the server at once.
 package natstest
 

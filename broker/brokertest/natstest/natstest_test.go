@@ -103,18 +103,10 @@ func TestCluster(t *testing.T) {
 func comesBack(t *testing.T, b *brokertest.Broker, got chan *nats.Msg) {
 	t.Helper()
 	b.Restart(t)
-	// There is no event when the routes and the subscriptions of the other servers are in place.
-	for look := time.NewTicker(20 * time.Millisecond); ; <-look.C {
-		b.Publish(t, "orders.1", []byte("by the restarted"))
-		select {
-		case m := <-got:
-			if string(m.Data) != "by the restarted" {
-				t.Errorf("got %q", m.Data)
-			}
-			look.Stop()
-			return
-		default:
-		}
+	b.AwaitSubscribers(t, "orders.>", 1)
+	b.Publish(t, "orders.1", []byte("by the restarted"))
+	if m := testenv.Await(t, "the message", got); string(m.Data) != "by the restarted" {
+		t.Errorf("got %q", m.Data)
 	}
 }
 

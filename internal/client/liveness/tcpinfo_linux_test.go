@@ -65,7 +65,7 @@ func sendWithGap(t *testing.T) (nc, server net.Conn) {
 	t.Helper()
 	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
-	for {
+	for range 100 {
 		nc := testenv.MustGet[net.Conn](t)(net.Dial("tcp", l.Addr().String()))
 		t.Cleanup(func() { nc.Close() })
 		server := testenv.MustGet[net.Conn](t)(l.Accept())
@@ -84,6 +84,8 @@ func sendWithGap(t *testing.T) (nc, server net.Conn) {
 			return nc, server
 		}
 	}
+	t.Fatal("TCP holds the second segment back on each connection")
+	return nil, nil
 }
 
 // The kernel reports a gap until the lost segment has arrived.

@@ -65,7 +65,7 @@ func TestGuardKeepsItsPromises(t *testing.T) {
 // TestMain checks that no goroutine is left.
 func TestInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(300*time.Millisecond, cancel)
+	time.AfterFunc(300*time.Millisecond, cancel) // the checks hold for an interrupt at any time
 	if _, err := (Trial{Mode: fault.Proxied, Window: time.Hour}).Run(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want canceled", err)
 	}

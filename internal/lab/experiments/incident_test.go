@@ -31,7 +31,7 @@ func TestAlarms(t *testing.T) {
 	}
 }
 
-// An interrupted incident ends at once. TestMain checks that no goroutine is left.
+// An incident that is interrupted at any time ends at once. TestMain checks that no goroutine is left.
 func TestIncidentInterrupted(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())

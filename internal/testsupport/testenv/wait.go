@@ -33,8 +33,11 @@ func Eventually(t testing.TB, what string, holds func() bool) {
 }
 
 // Poll reports whether holds returns true within Patience. Unlike Eventually, it lets the caller describe a failure.
-func Poll(holds func() bool) bool {
-	end := time.Now().Add(Patience)
+func Poll(holds func() bool) bool { return PollFor(Patience, holds) }
+
+// PollFor is Poll with another timeout.
+func PollFor(timeout time.Duration, holds func() bool) bool {
+	end := time.Now().Add(timeout)
 	for wait := time.Millisecond; !holds(); wait = min(2*wait, 20*time.Millisecond) {
 		if time.Now().After(end) {
 			return false

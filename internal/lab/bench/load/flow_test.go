@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"slices"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"vigil/internal/lab/bench/worker"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // The data that a flow publishes must match the deliveries that it expects, for every protocol: each chunk has complete
@@ -85,32 +86,33 @@ func TestDialects(t *testing.T) {
 // If subscribers receive everything, publishers wait for the slowest. If they share the messages, publishers wait for
 // all together.
 func TestWindow(t *testing.T) {
-	for _, shared := range []bool{false, true} {
-		w := newWindow(2, shared, 10)
-		if !w.acquire(10) {
-			t.Fatal("the window is closed from the beginning")
-		}
-		acquired := make(chan bool, 1)
-		go func() { acquired <- w.acquire(5) }()
-		w.deliver(0, 4)
-		if shared {
-			w.deliver(1, 1)
-		} else {
-			select {
-			case <-acquired:
-				t.Fatal("did not wait for the slowest")
-			case <-time.After(10 * time.Millisecond):
+	virtualtime.Test(t, func(t *testing.T) {
+		for _, shared := range []bool{false, true} {
+			w := newWindow(2, shared, 10)
+			if !w.acquire(10) {
+				t.Fatal("the window is closed from the beginning")
 			}
-			w.deliver(0, 1)
-			w.deliver(1, 5)
+			acquired := make(chan bool, 1)
+			go func() { acquired <- w.acquire(5) }()
+			w.deliver(0, 4)
+			if shared {
+				w.deliver(1, 1)
+			} else {
+				synctest.Wait()
+				if len(acquired) > 0 {
+					t.Fatal("did not wait for the slowest")
+				}
+				w.deliver(0, 1)
+				w.deliver(1, 5)
+			}
+			if !<-acquired {
+				t.Fatal("not acquired")
+			}
+			go func() { acquired <- w.acquire(100) }()
+			w.stop()
+			if <-acquired || w.published() != 15 {
+				t.Fatalf("acquired after the end; %d published", w.published())
+			}
 		}
-		if !<-acquired {
-			t.Fatal("not acquired")
-		}
-		go func() { acquired <- w.acquire(100) }()
-		w.stop()
-		if <-acquired || w.published() != 15 {
-			t.Fatalf("acquired after the end; %d published", w.published())
-		}
-	}
+	})
 }
