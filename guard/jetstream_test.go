@@ -23,6 +23,7 @@ import (
 	"vigil/internal/testsupport/testbroker/embedded"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // numbers collects the numbers that a consumer receives.
@@ -70,12 +71,13 @@ func (n *numbers) await(t *testing.T, last int) {
 // publishing, pull, push and ordered consumers, a key-value watch, an object store, a service.
 func TestJetStreamContinues(t *testing.T) {
 	t.Parallel()
-	t.Run("nats-server", func(t *testing.T) { // its streams need real time
-		t.Parallel()
-		cfg := brokertest.Config{DropPackets: dropsPackets}
-		testJetStreamGoesOn(t, natstest.Start(t, natstest.Config{JetStream: true, Config: cfg}))
-	})
-	runInVirtualTime(t, "vigil", func(t *testing.T) {
+	cfg := brokertest.Config{DropPackets: dropsPackets}
+	testJetStreamGoesOn(t, natstest.Start(t, natstest.Config{JetStream: true, Config: cfg}))
+}
+
+// Unlike those of nats-server, Vigil's streams work in virtual time.
+func TestJetStreamContinuesAtVigil(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		b := brokertest.StartBackend(t, func(addr net.Addr) (brokertest.Backend, error) {
 			return embedded.Start(broker.Config{Participants: []broker.Participant{streams.New(streams.Config{Dir: dir})}}, faultproxy.Login{}, addr)

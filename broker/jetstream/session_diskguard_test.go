@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -18,8 +17,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
+	"vigil/broker/brokertest"
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -77,14 +76,8 @@ func TestFullDisk(t *testing.T) {
 		var free atomic.Int64
 		free.Store(100 * mb)
 		streams.diskGuard.space = func(string) vfs.Space { return vfs.Space{Free: free.Load(), Size: 200 * mb} }
-		network := memnet.New()
-		l := testenv.MustGet[net.Listener](t)(network.Listen("127.0.0.1:4222"))
-		b, err := broker.Start(broker.Config{Listener: l, Participants: []broker.Participant{streams}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer stop(t, b)
-		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(l.Addr().String(), nats.SetCustomDialer(network)))
+		b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{Participants: []broker.Participant{streams}}})
+		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", nats.InProcessServer(b)))
 		defer nc.Close()
 		for _, storage := range []string{"file", "memory"} {
 			if got := ask(t, nc, fmt.Sprintf(`$JS.API.STREAM.CREATE.%s {"name":%[1]q,"storage":%[1]q}`, storage)); got["error"] != nil {

@@ -106,11 +106,6 @@ func (n *Network) DialContext(ctx context.Context, network, address string) (net
 	return c, nil
 }
 
-// Dial is DialContext without a context. With it, a Network is a nats.CustomDialer.
-func (n *Network) Dial(network, address string) (net.Conn, error) {
-	return n.DialContext(context.Background(), network, address)
-}
-
 // dial implements DialContext. Its errors are not wrapped in a *net.OpError yet.
 func (n *Network) dial(ctx context.Context, network, address string) (*Conn, error) {
 	switch network {
