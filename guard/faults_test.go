@@ -275,12 +275,17 @@ func TestServerWithTLSVanishes(t *testing.T) {
 	})
 }
 
-// The guard works with handshake first and WebSockets. These cases have real sockets, because the guard asks the kernel
+// The guard works with TLS, handshake first and WebSockets. These cases have real sockets, because the guard asks the kernel
 // about the socket below each kind of transport.
 func TestTransports(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	secure := nats.Secure(ca.Client())
+	t.Run("TLS", func(t *testing.T) {
+		t.Parallel()
+		s := natsserver.Start(t, server.Options{TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()})
+		vanishBehindProxy(t, "tls://", s.Addr().String(), secure)
+	})
 	t.Run("handshake first", func(t *testing.T) {
 		t.Parallel()
 		s := natsserver.Start(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true})

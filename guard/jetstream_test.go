@@ -23,7 +23,6 @@ import (
 	"vigil/internal/testsupport/testbroker/embedded"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // numbers collects the numbers that a consumer receives.
@@ -69,25 +68,26 @@ func (n *numbers) await(t *testing.T, last int) {
 
 // After a server has vanished and come back, all JetStream features continue:
 // publishing, pull, push and ordered consumers, a key-value watch, an object store, a service.
+// The test needs real time: the kernel drops packets, and the goroutine that an object store may leak
+// would crash a bubble.
 func TestJetStreamContinues(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config{DropPackets: dropsPackets}
-	testJetStreamGoesOn(t, natstest.Start(t, natstest.Config{JetStream: true, Config: cfg}))
-}
-
-// Unlike those of nats-server, Vigil's streams work in virtual time.
-func TestJetStreamContinuesAtVigil(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	t.Run("nats-server", func(t *testing.T) {
+		t.Parallel()
+		testJetStreamGoesOn(t, natstest.Start(t, natstest.Config{JetStream: true, Config: cfg}))
+	})
+	t.Run("vigil", func(t *testing.T) {
+		t.Parallel()
 		dir := t.TempDir()
-		b := brokertest.StartBackend(t, func(addr net.Addr) (brokertest.Backend, error) {
+		testJetStreamGoesOn(t, brokertest.StartBackend(t, func(addr net.Addr) (brokertest.Backend, error) {
 			return embedded.Start(broker.Config{Participants: []broker.Participant{streams.New(streams.Config{Dir: dir})}}, faultproxy.Login{}, addr)
-		}, brokertest.Config{})
-		testJetStreamGoesOn(t, b, nats.InProcessServer(b))
+		}, cfg))
 	})
 }
 
-func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker, options ...nats.Option) {
-	nc, r := connect(t, b.URL(), options...)
+func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
+	nc, r := connect(t, b.URL())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	js := testenv.MustGet[jetstream.JetStream](t)(jetstream.New(nc))

@@ -230,8 +230,8 @@ func (d *recorder) receive(what string, sub *nats.Subscription, count int) {
 		d.record(what, m.Subject, string(m.Data), m.Header, meta.Sequence, meta.NumPending, meta.NumDelivered, meta.Stream)
 	}
 	_, err := sub.ConsumerInfo() // its answer follows the messages that the consumer has sent
-	more, _, _ := sub.Pending()
-	d.record(what+" has more", more, err)
+	more, _, pendingErr := sub.Pending()
+	d.record(what+" has more", more, err, pendingErr)
 }
 
 func subscribes(d *recorder) {

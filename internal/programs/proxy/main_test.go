@@ -64,12 +64,13 @@ func start(t *testing.T, cfg Config) *running {
 	p.Proxy = testenv.MustGet[*Proxy](t)(Listen(cfg))
 	p.url = "nats://" + p.Addr().String()
 	ctx, cancel := context.WithCancel(context.Background())
-	result := make(chan error)
-	go func() { result <- p.Serve(ctx) }() // ends with stop, which waits for it
-	p.stop = sync.OnceValue(func() error {
+	var result error
+	ended := inBackground(func() { result = p.Serve(ctx) })
+	p.stop = func() error {
 		cancel()
-		return <-result
-	})
+		<-ended
+		return result
+	}
 	t.Cleanup(func() {
 		// The end of a test closes its servers in any state. Only a test that has stopped the proxy itself can lose nothing.
 		wasStopped := ctx.Err() != nil
@@ -86,7 +87,7 @@ func start(t *testing.T, cfg Config) *running {
 }
 
 // inVirtualTime runs a test with a fake server and its proxy, on a network in memory. Virtual time stops while a PING waits
-// for the lock of an unfinished write, so tests of slow peers need real time.
+// for the lock of an unfinished write, so the test must not let time pass during such a write.
 func inVirtualTime(t *testing.T, test func(t *testing.T, s *fakeServer, p *running)) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := memnet.New()

@@ -36,7 +36,7 @@ func Run(m *testing.M) int {
 // FindLeaks returns an error if other goroutines still run.
 //
 // It ignores one goroutine of nats.go. ObjectStore.Put starts it, and sets its channel to nil before it returns. If the
-// goroutine has not begun by then, it waits for ever.
+// goroutine has not begun by then, it never ends.
 func FindLeaks() error {
 	return goleak.Find(
 		// A stack trace escapes the dot in the last element of a path.
