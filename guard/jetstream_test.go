@@ -68,8 +68,7 @@ func (n *numbers) await(t *testing.T, last int) {
 
 // After a server has vanished and come back, all JetStream features continue:
 // publishing, pull, push and ordered consumers, a key-value watch, an object store, a service.
-// The test needs real time: the kernel drops packets, and the goroutine that an object store may leak
-// would crash a bubble.
+// The test needs real time, because the kernel drops packets.
 func TestJetStreamContinues(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config{DropPackets: dropsPackets}
@@ -127,7 +126,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 		}
 	}()
 	store := testenv.MustGet[jetstream.ObjectStore](t)(js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"}))
-	testenv.MustGet[*jetstream.ObjectInfo](t)(store.PutBytes(ctx, "before", []byte("before")))
+	putObject(ctx, t, store, "before")
 	service := testenv.MustGet[micro.Service](t)(micro.AddService(nc, micro.Config{Name: "echo", Version: "1.0.0",
 		Endpoint: &micro.EndpointConfig{Subject: "echo", Handler: micro.HandlerFunc(func(q micro.Request) { _ = q.Respond(q.Data()) })}}))
 	defer func() { _ = service.Stop() }()
@@ -170,7 +169,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 	if got, err := store.GetBytes(ctx, "before"); err != nil || string(got) != "before" {
 		t.Errorf("object store: %q, %v", got, err)
 	}
-	testenv.MustGet[*jetstream.ObjectInfo](t)(store.PutBytes(ctx, "behind", []byte("behind")))
+	putObject(ctx, t, store, "behind")
 	if m, err := nc.RequestWithContext(ctx, "echo", []byte("hello")); err != nil || string(m.Data) != "hello" {
 		t.Errorf("service: %v, %v", m, err)
 	}

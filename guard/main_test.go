@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"go.uber.org/goleak"
 
 	"vigil/connection"
 	"vigil/guard"
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	testenv.SideBySide(24) // nearly all of them wait for a silence to be long enough
-	os.Exit(testenv.Run(m))
+	goleak.VerifyTestMain(m)
 }
 
 // record has the events of a connection.
