@@ -217,7 +217,7 @@ func TestPauseCostsNoMessage(t *testing.T) {
 			defer p.status.mu.Unlock()
 			return p.status.servers.Server == b.URL()
 		})
-		time.Sleep(100 * time.Millisecond) // the length of the pause while the proxy could move
+		time.Sleep(100 * time.Millisecond) // a wrong move would come in this time; no event shows that the proxy stays
 	}
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)
