@@ -88,16 +88,15 @@
 // *tls.Conn, or give the dialer a method SkipTLSHandshake that returns true. The guard then lets
 // the write wait.
 //
-// These writes can wait longer than nats.FlusherTimeout:
+// Without TLS and a WebSocket, two kinds of writes do not fail at their timeout. The guard holds
+// them, even above nats.ReconnectBufSize, and sends them when the socket has space:
 //
-//   - Without TLS, a write with a PING, of which the socket has accepted nothing. nats.go would
-//     discard it, and still expect the PONG. It is held even above nats.ReconnectBufSize.
-//   - The first write after a stale connection works again. It waits for the held messages.
-//   - A write above nats.ReconnectBufSize, in the first 8 s after Lost. It waits up to 2 s.
+//   - A write with a PING, of which the socket has accepted nothing. nats.go would discard it, and
+//     still expect the PONG.
+//   - A write that has waited while the socket accepted held messages.
 //
-// The first two have no limit while the server shows signs of life. The guard ends a connection
-// that has been stale for 8 s, if a write is 8 s past its timeout. With nats.NoReconnect, that end
-// is final.
+// Only one write can outlast nats.FlusherTimeout: in the first 8 s after Lost, a write above
+// nats.ReconnectBufSize waits up to 2 s.
 //
 // A WebSocket hides PINGs. If one times out there, Conn.Flush waits for the PONG of a later PING,
 // until the next reconnect. So give a WebSocket a nats.FlusherTimeout far above the detection time,

@@ -77,7 +77,6 @@ func New(host Host, client *Client, d Dialled) *Conn {
 	}
 	c.readAhead = d.ReadAhead
 	c.out.isAboveTLS = d.IsTLS
-	c.out.base = time.Now()
 	c.out.published.log = takeback.NewLog(d.Conn, &c.Activity.Sent, client.cfg.ResendUnacknowledged)
 	c.peer.server.Name = d.Address
 	c.peer.path = liveness.NewPath(d.Conn, c.Activity)

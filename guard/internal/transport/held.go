@@ -18,12 +18,8 @@ import (
 // dials.
 const maxHold = 2 * time.Second
 
-// longAgo is a deadline that ends a blocked write.
-var longAgo = time.Unix(1, 0)
-
-// heldWrites has data of nats.go that the socket has not accepted. If the transport becomes alive
-// again, the data goes to its socket. If it ends, the next transport publishes the messages in the
-// data.
+// heldWrites has data of nats.go that the socket has not accepted. The data goes to the socket when
+// the transport works again. If it ends, the next transport publishes the messages in the data.
 type heldWrites struct {
 	mu sync.Mutex
 
@@ -99,9 +95,6 @@ func (c *Conn) startHolding() {
 // hold adds b[written:] to the held data. It returns false if writes are no longer held. The caller
 // must then write to the socket.
 func (c *Conn) hold(b []byte, written int) (isHeld bool) {
-	if c.StaleLoss() == nil { // older data must leave first
-		c.release()
-	}
 	h := &c.out.held
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -112,8 +105,31 @@ func (c *Conn) hold(b []byte, written int) (isHeld bool) {
 	return true
 }
 
-// release writes the held data to the socket. If that succeeds, later writes are no longer held. If
-// the transport becomes stale again meanwhile, startHolding may interrupt the write. The rest of
+// holdAfterTimeout adds b[written:] to the held data, even if the transport is not stale.
+// SetWriteDeadline starts the release.
+func (c *Conn) holdAfterTimeout(b []byte, written int) {
+	h := &c.out.held
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c.out.mode.store(holding)
+	h.addLocked(b, written)
+}
+
+// mayRelease reports whether held data waits only for space in the socket.
+func (c *Conn) mayRelease() bool {
+	return c.out.isHolding() && !c.stale.Load().has(holdWrites) && !c.HasEnded()
+}
+
+func (c *Conn) startRelease() {
+	if c.mayRelease() {
+		// Owned by the transport. Ends when the socket has accepted the held data, times out, or is
+		// closed.
+		go c.release()
+	}
+}
+
+// release writes the held data to the socket. If that succeeds, later writes are no longer held.
+// startHolding interrupts it, and so does the deadline of a write that waits for it. The rest of
 // the data then stays held.
 func (c *Conn) release() {
 	h := &c.out.held
@@ -122,7 +138,7 @@ func (c *Conn) release() {
 	if !c.out.isHolding() {
 		return
 	}
-	_ = c.Conn.SetWriteDeadline(time.Time{})
+	c.out.deadline.restore(c.Conn)
 	n, err := c.writeSocket(h.data)
 	if isTimeout(err) && c.out.isAboveTLS {
 		err = errCutWrite(n, len(h.data))
@@ -143,19 +159,37 @@ func (c *Conn) isHeldFull() bool {
 	return c.out.held.size() > limit
 }
 
+// awaitHeldData makes a write wait for the data that is held before it. It fails if nats.go's
+// deadline ends that wait. The socket has accepted the first written bytes of the write.
+func (c *Conn) awaitHeldData(written int) error {
+	if written == 0 { // the rest of a cut write is held even above the limit
+		if err := c.awaitHeldSpace(); err != nil {
+			return err
+		}
+	}
+	if c.mayRelease() {
+		c.release()
+	}
+	isUnfinished := c.mayRelease()
+	if isUnfinished && c.out.deadline.remaining() <= 0 {
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
 // awaitHeldSpace delays a write while too much data is held. In the first lines.MaxSearch of the
 // stale time, it waits only for maxHold, so that Close gets nats.go's lock. Later it acts as a full
 // socket: it fails at nats.go's deadline.
 func (c *Conn) awaitHeldSpace() error {
 	s := c.stale.Load()
-	if s == nil || !c.isHeldFull() {
+	if !s.has(holdWrites) || !c.isHeldFull() {
 		return nil
 	}
 	if time.Since(s.loss.At) < lines.MaxSearch {
 		c.awaitEndOfStale(s, maxHold)
 		return nil
 	}
-	isOver := c.awaitEndOfStale(s, c.out.untilDeadline())
+	isOver := c.awaitEndOfStale(s, c.out.deadline.remaining())
 	if !isOver {
 		return os.ErrDeadlineExceeded
 	}
@@ -166,11 +200,11 @@ func (c *Conn) awaitHeldSpace() error {
 // next messages, so that most of them use the next transport.
 func (c *Conn) delayIfStale() {
 	s := c.stale.Load()
-	if s == nil || s.writes != delayWrites {
+	if !s.has(delayWrites) {
 		return
 	}
 	// TLS cannot continue after a timeout, so the delay may use only half of the remaining time.
-	if c.out.untilDeadline() > 2*maxHold {
+	if c.out.deadline.remaining() > 2*maxHold {
 		c.awaitEndOfStale(s, maxHold)
 	}
 }

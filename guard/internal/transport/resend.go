@@ -47,7 +47,8 @@ func (c *Conn) CanResend() bool { return c.IsPlain() && c.client.hasReconnectBuf
 // hold its lock.
 func (c *Conn) TakeOverLocked(previous *Conn) {
 	c.out.previous = previous.out.previous
-	if previous.out.held.size() > 0 || len(previous.out.published.takenBackMessages()) > 0 {
+	hasUnsent := previous.out.held.size() > 0 || len(previous.out.published.takenBackMessages()) > 0
+	if hasUnsent && previous.CanResend() {
 		c.out.previous = previous
 	}
 	previous.Close() // nats.go leaves it open if its login failed during a reconnect

@@ -8,15 +8,20 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// staleness is the state of a transport while it is stale. Its fields are fixed.
+// staleness is the state of a transport while it is stale.
 type staleness struct {
+	// Fixed after construction.
 	loss       *connection.Loss
-	writes     stalePolicy
 	aliveAgain chan struct{} // closed by MarkAlive
+
+	writes atomicState[stalePolicy] // changed by the watcher
 }
 
+// has returns false if s is nil.
+func (s *staleness) has(policy stalePolicy) bool { return s != nil && s.writes.load() == policy }
+
 // stalePolicy selects what happens to writes while a transport is stale.
-type stalePolicy uint8
+type stalePolicy uint32
 
 const (
 	passWrites  stalePolicy = iota // this socket is their best chance
@@ -47,9 +52,8 @@ func (c *Conn) StaleLoss() *connection.Loss {
 // awaitRecovery marks the transport as stale, and waits. It returns true if the transport works
 // again, and the host keeps it.
 func (c *Conn) awaitRecovery(w *liveness.Watcher, loss *connection.Loss) (isAlive bool) {
-	r := recovery{conn: c, loss: loss, hasSentPing: c.pings.hasSentInSilence(c.Activity)}
-	s := c.markStale(loss)
-	r.holds = s.writes == holdWrites
+	r := recovery{conn: c, hasSentPing: c.pings.hasSentInSilence(c.Activity)}
+	r.staleness = c.markStale(loss)
 	hasRecovered := w.AwaitRecovery(loss, c.Done(), r.poll)
 	if hasRecovered {
 		c.host.OnAlive(c)
@@ -60,9 +64,10 @@ func (c *Conn) awaitRecovery(w *liveness.Watcher, loss *connection.Loss) (isAliv
 func (c *Conn) markStale(loss *connection.Loss) *staleness {
 	c.completeLoss(loss)
 	c.Activity.MarkStale(loss) // before startHolding frees the reader
-	s := &staleness{loss: loss, writes: c.policyFor(loss), aliveAgain: make(chan struct{})}
+	s := &staleness{loss: loss, aliveAgain: make(chan struct{})}
+	s.writes.store(c.policyFor(loss))
 	c.stale.Store(s)
-	if s.writes == holdWrites {
+	if s.has(holdWrites) {
 		c.startHolding()
 	}
 	c.host.OnStale(c, loss)
@@ -73,8 +78,7 @@ func (c *Conn) markStale(loss *connection.Loss) *staleness {
 func (c *Conn) MarkAlive() {
 	s := c.stale.Swap(nil)
 	close(s.aliveAgain)
-	// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
-	go c.release()
+	c.startRelease()
 }
 
 // awaitEndOfStale waits until the transport is alive again or has ended. It returns false after
@@ -91,10 +95,9 @@ func (c *Conn) awaitEndOfStale(s *staleness, timeout time.Duration) (isOver bool
 
 // recovery is the state of awaitRecovery.
 type recovery struct {
+	*staleness
 	conn        *Conn
-	loss        *connection.Loss
 	hasSentPing bool // the server has a PING to answer
-	holds       bool // writes must stay held
 }
 
 // poll is called every liveness.PollInterval.
@@ -105,25 +108,18 @@ func (r *recovery) poll(tcp connection.TCPEvidence) {
 		return
 	}
 	isAllAcked := tcp.Acked > r.loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
-	if r.holds && !r.hasSentPing && isAllAcked {
+	if r.has(holdWrites) && !r.hasSentPing && isAllAcked {
 		// The server reads again, but has nothing to answer: the PING waited for a blocked write,
 		// and is held.
-		r.holds = false
-		// Owned by the transport. Ends when the socket has accepted the held data, or is closed.
-		go c.release()
+		r.writes.store(passWrites)
+		c.startRelease()
 	}
-	if r.holds {
+	if r.has(holdWrites) {
 		c.startHolding() // again, because nats.go may have replaced the deadline
 	}
-	if c.blocksTimeouts() && time.Since(r.loss.At) > lines.MaxSearch {
+	// nats.go's own timeouts end a drain, unless a write holds its lock.
+	blocksDrain := c.client.IsDraining() && c.out.isBusy.Load()
+	if blocksDrain && time.Since(r.loss.At) > lines.MaxSearch {
 		c.End(r.loss)
 	}
-}
-
-// blocksTimeouts reports whether a write holds nats.go's lock, and so keeps a timeout of nats.go
-// from taking effect: that of a drain, or its own. A write outlasts its deadline if it has a PING,
-// or waits for release.
-func (c *Conn) blocksTimeouts() bool {
-	isOverdue := c.out.untilDeadline() < -lines.MaxSearch
-	return c.out.isBusy.Load() && (c.client.IsDraining() || isOverdue)
 }

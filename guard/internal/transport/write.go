@@ -3,11 +3,9 @@ package transport
 import (
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"vigil/internal/client/takeback"
 )
@@ -20,12 +18,10 @@ const writeChunk = 16 << 10
 type writer struct {
 	// isAboveTLS is Dialled.IsTLS. The transport cannot write after a timeout then.
 	isAboveTLS bool
-	// base lets deadline use the monotonic clock, as the socket does.
-	base time.Time
 
 	isBusy   atomic.Bool  // a Write is in progress
 	bytes    atomic.Int64 // that nats.go has written, including held ones
-	deadline atomic.Int64 // that nats.go has set, as a duration since base; 0 means none
+	deadline writeDeadline
 	mode     atomicState[writeMode]
 	buffer   atomicState[bufferState]
 
@@ -44,7 +40,7 @@ type writeMode uint32
 
 const (
 	direct   writeMode = iota // into the socket
-	holding                   // into held; a deadline in the past interrupts a blocked write
+	holding                   // after the held data; startHolding interrupts a blocked write
 	released                  // into the socket, but one timeout may still be that interruption
 )
 
@@ -61,29 +57,12 @@ func (w *writer) takeInterruption() bool {
 // discard removes b from the count. The positions of later PINGs must match the kernel's count.
 func (w *writer) discard(b []byte) { w.bytes.Add(-int64(len(b))) }
 
-func (w *writer) untilDeadline() time.Duration {
-	if deadline := w.deadline.Load(); deadline != 0 {
-		return time.Until(w.base.Add(time.Duration(deadline)))
-	}
-	return math.MaxInt64
-}
-
 func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
 // errCutWrite replaces the error of a timeout after which the transport cannot be used. Unlike a
 // timeout, it ends the transport.
 func errCutWrite(written, total int) error {
 	return fmt.Errorf("write timeout after %d of %d bytes", written, total)
-}
-
-// SetWriteDeadline is called by nats.go before and after each write, for nats.FlusherTimeout.
-func (c *Conn) SetWriteDeadline(t time.Time) error {
-	if t.IsZero() {
-		c.out.deadline.Store(0)
-	} else {
-		c.out.deadline.Store(int64(t.Sub(c.out.base)))
-	}
-	return c.Conn.SetWriteDeadline(t)
 }
 
 // Write is called by nats.go, TLS or the WebSocket.
@@ -105,22 +84,22 @@ func (c *Conn) Write(b []byte) (int, error) {
 		return c.finishWrite(b, 0, nil)
 	}
 	c.out.bytes.Add(int64(len(b)))
-	return c.writeOrHold(b)
+	sentBefore := c.Activity.Sent.Load()
+	written, err := c.writeOrHold(b)
+	if isTimeout(err) && c.HasTriedLogin() { // a login fails, and nats.go closes the transport
+		hasSentHeldData := c.Activity.Sent.Load()-sentBefore > int64(written)
+		written, err = c.handleTimeout(b, written, hasSentHeldData, err)
+	}
+	return c.finishWrite(b, written, err)
 }
 
 // writeOrHold is a loop, because the transport can become stale or alive in the middle of a write.
 func (c *Conn) writeOrHold(b []byte) (written int, err error) {
-	isExtended := false
 	for {
-		mustHold := c.out.isHolding()
-		if mustHold && written == 0 { // the rest of a cut write is held even above the limit
-			err := c.awaitHeldSpace()
-			if err != nil && !c.hasPing(b) {
-				c.out.discard(b)
-				return 0, err
+		if c.out.isHolding() {
+			if err := c.awaitHeldData(written); err != nil {
+				return written, err
 			}
-		}
-		if mustHold {
 			isHeld := c.hold(b, written)
 			if isHeld {
 				return len(b), nil
@@ -128,46 +107,46 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 		}
 		n, err := c.writeSocket(b[written:])
 		written += n
-		if isTimeout(err) {
-			wasInterrupted := c.out.takeInterruption()
-			if wasInterrupted {
-				continue
-			}
-			mayExtend := !isExtended && c.out.untilDeadline() <= 0
-			switch {
-			case !c.HasTriedLogin(): // the login fails, and nats.go closes the transport
-			case written > 0: // the server has only a part of an operation
-				err = errCutWrite(written, len(b))
-			case mayExtend && c.hasPing(b):
-				isExtended = true
-				_ = c.Conn.SetWriteDeadline(time.Time{}) // recovery.poll ends it if c stays stale
-				continue
-			default:
-				c.out.discard(b)
-			}
-		}
-		if err == nil && written > 0 {
+		if err == nil {
 			c.delayIfStale()
 		}
-		return c.finishWrite(b, written, err)
+		wasInterrupted := isTimeout(err) && c.out.takeInterruption()
+		if !wasInterrupted {
+			return written, err
+		}
 	}
+}
+
+// handleTimeout decides about a write that has reached nats.go's deadline. It fails, as it does
+// without the guard. But it is held in two cases, in which the guard itself would do harm:
+//
+//   - The socket has accepted held data meanwhile. Without that data, b might have had space.
+//   - b has a PING, which may be the guard's. nats.go ignores the error of such a write, and would
+//     take each later PONG for the answer to the PING before its own.
+func (c *Conn) handleTimeout(b []byte, written int, hasSentHeldData bool, err error) (int, error) {
+	isTLSBroken := c.out.isAboveTLS && !c.out.isHolding() // the timeout was that of the socket
+	canHold := c.IsPlain() && !isTLSBroken
+	isCut := written > 0 // the server has only a part of an operation
+	switch {
+	case canHold && hasSentHeldData, canHold && !isCut && hasPing(b):
+		c.holdAfterTimeout(b, written)
+		return len(b), nil
+	case isCut:
+		return written, errCutWrite(written, len(b))
+	}
+	c.out.discard(b)
+	return 0, err
 }
 
 const pingOperation = "PING\r\n"
 
-// hasPing reports whether a write has a PING that the transport can see. Such a write must not be
-// discarded. nats.go ignores its error, and would take each later PONG for the answer to the PING
-// before its own.
-func (c *Conn) hasPing(b []byte) bool {
-	if !c.IsPlain() {
-		return false
-	}
-	for len(b) > 0 {
-		length, _ := takeback.Operation(b)
-		if string(b[:length]) == pingOperation {
+func hasPing(operations []byte) bool {
+	for len(operations) > 0 {
+		length, _ := takeback.Operation(operations)
+		if string(operations[:length]) == pingOperation {
 			return true
 		}
-		b = b[length:]
+		operations = operations[length:]
 	}
 	return false
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
-	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -17,7 +16,7 @@ import (
 type endOnlyHost struct{ Host }
 
 func (endOnlyHost) OnEnd(*Conn, Ending) {}
-func (endOnlyHost) OnStillStale()       {}
+func (endOnlyHost) OnClose(*Conn)       {}
 
 // A write blocks right after Connect. It holds nats.go's lock, so the client cannot get its drain signal before the loss.
 func TestWriteIsHeldBeforeTheDrainSignal(t *testing.T) {
@@ -57,14 +56,19 @@ func TestDiscardedWriteIsNotCounted(t *testing.T) {
 
 // loggedIn returns a plain transport whose server reads nothing after the login.
 func loggedIn(t *testing.T, options *nats.Options) *Conn {
+	c, _ := loggedInWithServer(t, options)
+	return c
+}
+
+func loggedInWithServer(t *testing.T, options *nats.Options) (c *Conn, server net.Conn) {
 	const login = "CONNECT {}\r\n"
 	socket, server := net.Pipe()
 	t.Cleanup(func() { server.Close() })
 	go func() { _, _ = io.CopyN(io.Discard, server, int64(len(login))) }()
-	c := New(endOnlyHost{}, NewClient(Config{Options: options}), Dialled{Conn: socket})
+	c = New(endOnlyHost{}, NewClient(Config{Options: options}), Dialled{Conn: socket})
 	_, _ = io.WriteString(c, login)
 	_ = c.SetDeadline(time.Time{})
-	return c
+	return c, server
 }
 
 // nats.go ignores the error of a write with a PING. Its messages must be kept, or a later PONG would
@@ -86,9 +90,6 @@ func TestWriteWithPingIsNotDiscarded(t *testing.T) {
 			if err := write(message); !isTimeout(err) || c.HasEnded() {
 				t.Fatalf("a payload counts as a PING: %v", err)
 			}
-			if !isHeldFull {
-				time.AfterFunc(2*time.Second, func() { makeStale(c) })
-			}
 			err := write(message + "PING\r\n")
 			if err != nil || string(c.unsent()) != message {
 				t.Errorf("%q is unsent: %v", c.unsent(), err)
@@ -100,31 +101,97 @@ func TestWriteWithPingIsNotDiscarded(t *testing.T) {
 	}
 }
 
-// Without reconnects, writes are not held. The host may keep the stale transport for minutes, and
-// nats.go cannot close it while the write has its lock.
-func TestWriteWithPingHasALimit(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		c := loggedIn(t, &nats.Options{})
-		r := recovery{conn: c, loss: &connection.Loss{At: time.Now()}}
-		go func() {
-			for i := 0; i < 60 && !c.HasEnded(); i++ {
-				time.Sleep(time.Second)
-				r.poll(connection.TCPEvidence{})
+// writeWithin writes as nats.go does with a nats.FlusherTimeout.
+func writeWithin(c *Conn, timeout time.Duration, text string) error {
+	_ = c.SetWriteDeadline(time.Now().Add(timeout))
+	_, err := io.WriteString(c, text)
+	_ = c.SetWriteDeadline(time.Time{})
+	return err
+}
+
+func mustRead(t *testing.T, server net.Conn, want string) {
+	t.Helper()
+	_ = server.SetReadDeadline(time.Now().Add(time.Minute))
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(server, got); string(got) != want {
+		t.Fatalf("the server has read %q, want %q: %v", got, want, err)
+	}
+}
+
+// The write must free nats.go's lock in time. Its PING must leave although no write follows.
+func TestWriteWithPingReturnsAtItsDeadline(t *testing.T) {
+	for _, isStale := range []bool{false, true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c, server := loggedInWithServer(t, &nats.Options{})
+			if isStale { // without reconnects, so that writes pass
+				c.stale.Store(&staleness{loss: new(connection.Loss)})
 			}
-		}()
-		deadline := time.Now().Add(time.Second)
-		_ = c.SetWriteDeadline(deadline)
-		_, err := io.WriteString(c, "PING\r\n")
-		late := time.Since(deadline)
-		if err == nil || late < lines.MaxSearch || late > lines.MaxSearch+2*time.Second {
-			t.Errorf("the write has ended %v after its deadline: %v", late, err)
+			began := time.Now()
+			err := writeWithin(c, time.Second, "PING\r\n")
+			if took := time.Since(began); err != nil || took != time.Second {
+				t.Errorf("the write has ended after %v: %v", took, err)
+			}
+			time.Sleep(time.Hour)
+			mustRead(t, server, "PING\r\n")
+		})
+	}
+}
+
+// The writes wait for the lock of the held data, so this test cannot use virtual time.
+func TestWritesAfterHeldData(t *testing.T) {
+	const timeout = time.Millisecond
+	c, server := loggedInWithServer(t, &nats.Options{AllowReconnect: true})
+	makeStale(c)
+	_, _ = io.WriteString(c, "PUB held 0\r\n\r\n")
+	c.MarkAlive()
+	if err := writeWithin(c, timeout, "PUB failed 0\r\n\r\n"); !isTimeout(err) {
+		t.Errorf("the server reads nothing, but the write has ended with %v", err)
+	}
+	mustRead(t, server, "PUB he")
+	if err := writeWithin(c, timeout, "PUB delayed 0\r\n\r\n"); err != nil {
+		t.Errorf("the server reads, but the write has ended with %v", err)
+	}
+	mustRead(t, server, "ld 0\r\n\r\nPUB delayed 0\r\n\r\n")
+}
+
+// The held data uses most of the write's time. The cut that follows must not end the transport.
+func TestWriteIsCutAfterHeldData(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, server := loggedInWithServer(t, &nats.Options{})
+		c.holdAfterTimeout([]byte("PING\r\n"), 0)
+		result := make(chan error, 1)
+		go func() { result <- writeWithin(c, time.Second, "PUB a 1\r\nx\r\n") }()
+		mustRead(t, server, "PING\r\nPUB")
+		if err := <-result; err != nil {
+			t.Fatal(err)
 		}
+		mustRead(t, server, " a 1\r\nx\r\n")
 	})
+}
+
+// A program without a reconnect buffer wants no message to be sent on a later connection.
+func TestHeldPingWriteNeedsAReconnectBuffer(t *testing.T) {
+	const message = "PUB a 1\r\nx\r\n"
+	for size, want := range map[int]string{-1: "", 100: message} {
+		virtualtime.Test(t, func(t *testing.T) {
+			options := &nats.Options{AllowReconnect: true, ReconnectBufSize: size}
+			previous := loggedIn(t, options)
+			_ = writeWithin(previous, time.Second, message+"PING\r\n")
+			previous.Close()
+			next := loggedIn(t, options)
+			next.TakeOverLocked(previous)
+			if got := string(next.unsent()); got != want {
+				t.Errorf("with a buffer of %d bytes, %q is resent", size, got)
+			}
+		})
+	}
 }
 
 // makeStale makes c hold its writes, as if it had been stale for a long time.
 func makeStale(c *Conn) {
-	c.stale.Store(&staleness{loss: new(connection.Loss)})
+	s := &staleness{loss: new(connection.Loss), aliveAgain: make(chan struct{})}
+	s.writes.store(holdWrites)
+	c.stale.Store(s)
 	c.startHolding()
 }
 
