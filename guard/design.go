@@ -96,5 +96,9 @@
 //
 // relies_test.go tests the public behaviour that the guard needs, and that nats.go does not
 // document. Its TestNATSGoVersions runs the guard's tests with old and new releases.
+//
+// natsprivate.CheckWrites tests the private behaviour at run time, before the first write of a
+// field. Within testing/synctest, it can compare only names and types. TestAlteredNATSGo shows that
+// it refuses a changed nats.go, and TestCheckAcceptsEachRelease that it accepts each real one.
 
 package guard

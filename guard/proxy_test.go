@@ -13,6 +13,8 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
+// These tests need the kernel's acknowledgements, so they run in real time.
+
 // A proxy acknowledges data for a dead server. The guard does not wait for that server.
 func TestDeadServerBehindProxy(t *testing.T) {
 	t.Parallel()

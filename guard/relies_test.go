@@ -129,14 +129,7 @@ func TestReliesOnNATSGo(t *testing.T) {
 // the two newest. The test gets them from the module proxy.
 func TestNATSGoVersions(t *testing.T) {
 	testenv.NeedLong(t)
-	out, err := runGo(t, "list", "-m", "-versions", natsModule)
-	if err != nil {
-		t.Skipf("UNSUPPORTED: no list of nats.go's releases: %s", out)
-	}
-	releases := slices.DeleteFunc(strings.Fields(out)[1:], func(v string) bool { return strings.Contains(v, "-") })
-	if len(releases) < 2 {
-		t.Fatalf("releases of nats.go: %s", out)
-	}
+	releases := natsReleases(t)
 	for _, version := range append([]string{"v1.44.0", "v1.49.0"}, releases[len(releases)-2:]...) {
 		t.Run(version, func(t *testing.T) {
 			if version == "v"+nats.Version {
@@ -150,4 +143,36 @@ func TestNATSGoVersions(t *testing.T) {
 			t.Log(strings.TrimSpace(out))
 		})
 	}
+}
+
+// A release that failed the check would lose the protection of Subscribe.
+func TestCheckAcceptsEachRelease(t *testing.T) {
+	testenv.NeedLong(t)
+	releases := natsReleases(t)
+	oldest := slices.Index(releases, "v1.44.0")
+	if oldest < 0 {
+		t.Fatalf("releases of nats.go: %v", releases)
+	}
+	for _, version := range releases[oldest:] {
+		t.Run(version, func(t *testing.T) {
+			mod := replaceNATS(t, natsModule+"@"+version)
+			out, err := runGo(t, "test", "-count=1", "-mod=mod", "-modfile="+mod, "./guard/internal/natsprivate")
+			if err != nil {
+				t.Errorf("with nats.go %s: %v:\n%s", version, err, out)
+			}
+		})
+	}
+}
+
+// natsReleases returns the releases of nats.go, the oldest first.
+func natsReleases(t *testing.T) []string {
+	out, err := runGo(t, "list", "-m", "-versions", natsModule)
+	if err != nil {
+		t.Skipf("UNSUPPORTED: no list of nats.go's releases: %s", out)
+	}
+	releases := slices.DeleteFunc(strings.Fields(out)[1:], func(v string) bool { return strings.Contains(v, "-") })
+	if len(releases) < 2 {
+		t.Fatalf("releases of nats.go: %s", out)
+	}
+	return releases
 }

@@ -15,6 +15,7 @@ import (
 const compareCost = 20 * time.Microsecond
 
 // minPingInterval limits the PINGs for a decision that still waits after the PONG that it needed.
+// Such decisions wait for merge.Overlap anyway, so a quarter of it adds little delay.
 const minPingInterval = merge.Overlap / 4
 
 // merges describes the last comparison.
@@ -84,7 +85,8 @@ func (m *Machine) askEarly() {
 			silentAt = l.Doubt.PingAt()
 		}
 		isLastPongOld := l.Answered.Before(pongAt) || m.now.Sub(l.Answered) >= minPingInterval
-		needsPong := m.dueOrWake(pongAt) && isLastPongOld
+		isPongDue := m.dueOrWake(pongAt)
+		needsPong := isPongDue && isLastPongOld
 		switch {
 		case needsPong, moment.IsDue(silentAt, m.now):
 			l.Doubt.Asked = m.now
