@@ -3,7 +3,6 @@ package twoservers_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -150,15 +149,7 @@ func TestSubscriptionsBeginAndEnd(t *testing.T) {
 // Only the Redundant subscription is at the second server. All kinds work after a failover.
 func TestMixedSubscriptions(t *testing.T) {
 	t.Parallel()
-	secondPort := testenv.Port(t)
-	c := startCluster(t, 3, natstest.Config{JetStream: true, Server: func(o *server.Options) {
-		switch o.ServerName {
-		case "server-1": // with JetStream, even the first server needs a route
-			o.Routes = server.RoutesFromStr(fmt.Sprintf("nats-route://127.0.0.1:%d", secondPort))
-		case "server-2":
-			o.Cluster.Port = secondPort
-		}
-	}})
+	c := startCluster(t, 3, natstest.Config{JetStream: true})
 	testenv.Eventually(t, "a JetStream leader", func() bool {
 		return slices.ContainsFunc(c.brokers, func(b *brokertest.Broker) bool {
 			return len(natstest.Server(t, b).JetStreamClusterPeers()) == len(c.brokers)

@@ -202,7 +202,7 @@ func TestDoctorWaitsForPeer(t *testing.T) {
 func TestDoctorTracesUnlistedPeer(t *testing.T) {
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
-	n1, n2, _ := startPair(t, `permissions {import: "_INBOX.>", export: "_INBOX.>"}`, "")
+	n1, n2 := startPair(t, `permissions {import: "_INBOX.>", export: "_INBOX.>"}`, "")
 	subscribe(t, login(t, n2, "app"), "jobs")
 	expect(t, "jobs", as("app", n2)+" --timeout 1m", unknown, "published at "+n1.Name()+" may not reach")
 }

@@ -22,7 +22,7 @@ import (
 // A queue group at both servers needs no route. A guard does, because it delivers only the messages of its first server.
 func TestDoctorReceiverOnBothSides(t *testing.T) {
 	t.Parallel()
-	n1, n2, route := startPair(t, `permissions {export: {deny: "jobs"}}`, "")
+	n1, n2, route := startPairWithCable(t, `permissions {export: {deny: "jobs"}}`)
 	_, err := guard.Subscribe(login(t, n1, "app", nats.Name("billing"), guard.Option(guard.Config{Heartbeat: heartbeat.Relaxed()})), "guarded", func(*nats.Msg) {})
 	testenv.Must(t, err)
 	near, far := login(t, n1, "app"), login(t, n2, "app")

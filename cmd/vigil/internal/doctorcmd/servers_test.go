@@ -43,12 +43,21 @@ func startServer(t *testing.T, name, conf string) *server.Server {
 }
 
 // startPair starts a cluster of n1 and n2, with additions to their blocks "cluster".
-func startPair(t *testing.T, inFirst, inSecond string) (n1, n2 *server.Server, route *cable) {
+func startPair(t *testing.T, inFirst, inSecond string) (n1, n2 *server.Server) {
 	t.Helper()
-	const block = "cluster {name: c, listen: \"127.0.0.1:-1\", pool_size: -1\n%s\n}"
-	n1 = startServer(t, "n1", fmt.Sprintf(block, inFirst)+accounts("", ""))
+	n1, n2 = startPairWith(t, "cluster {"+inFirst+"}"+accounts("", ""), "cluster {"+inSecond+"}"+accounts("", ""))
+	awaitInterest(t, n1, n2, login(t, n2, "app"))
+	awaitInterest(t, n2, n1, login(t, n1, "app"))
+	return n1, n2
+}
+
+// startPairWithCable is like startPair, but the route passes a cable.
+func startPairWithCable(t *testing.T, inFirst string) (n1, n2 *server.Server, route *cable) {
+	t.Helper()
+	n1 = natsserver.StartCluster(t, *serverOptions(t, "n1", "cluster {"+inFirst+"}"+accounts("", "")))[0]
 	route = newCable(t, n1.ClusterAddr().String())
-	n2 = startServer(t, "n2", fmt.Sprintf(block, fmt.Sprintf("routes: [\"nats://%s\"]\n%s", route.Addr(), inSecond))+accounts("", ""))
+	const block = `cluster {name: c, listen: "127.0.0.1:-1", pool_size: -1, routes: ["nats://%s"]}`
+	n2 = startServer(t, "n2", fmt.Sprintf(block, route.Addr())+accounts("", ""))
 	awaitInterest(t, n1, n2, login(t, n2, "app"))
 	awaitInterest(t, n2, n1, login(t, n1, "app"))
 	return n1, n2, route

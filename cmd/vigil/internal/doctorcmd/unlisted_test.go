@@ -45,7 +45,7 @@ func TestDoctorUnannouncedPeer(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
-	n1, n2, _ := startPair(t, "no_advertise: true, "+onlyPublic, "no_advertise: true")
+	n1, n2 := startPair(t, "no_advertise: true, "+onlyPublic, "no_advertise: true")
 	nc := login(t, n2, "app")
 	subscribe(t, nc, "jobs.a", "public")
 	awaitInterest(t, n1, n2, nc)

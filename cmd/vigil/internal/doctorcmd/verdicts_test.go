@@ -167,7 +167,7 @@ func TestDoctorRoutePermissions(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			t.Parallel()
-			n1, n2, _ := startPair(t, "permissions {"+tc.n1+"}", "permissions {"+tc.n2+"}")
+			n1, n2 := startPair(t, "permissions {"+tc.n1+"}", "permissions {"+tc.n2+"}")
 			nc := login(t, n2, "app")
 			received := subscribe(t, nc, tc.entry)
 			awaitInterest(t, n1, n2, nc, "jobs.a")
@@ -188,7 +188,7 @@ func TestDoctorRoutePermissions(t *testing.T) {
 
 func TestDoctorSplitCluster(t *testing.T) {
 	t.Parallel()
-	n1, n2, route := startPair(t, "", "")
+	n1, n2, route := startPairWithCable(t, "")
 	near, far := login(t, n1, "app"), login(t, n2, "app")
 	subscribe(t, near, "near", "both")
 	subscribe(t, far, "far", "both")
@@ -279,7 +279,7 @@ func TestDoctorLeafNode(t *testing.T) {
 // All clients have the same name, user and host, as the replicas of a program may.
 func TestDoctorCountsClientsAtTwoServers(t *testing.T) {
 	t.Parallel()
-	n1, n2, _ := startPair(t, "", "")
+	n1, n2 := startPair(t, "", "")
 	for _, s := range []*server.Server{n1, n2} {
 		subscribe(t, login(t, s, "app", nats.Name("billing")), "plain")
 		_, err := guard.Subscribe(login(t, s, "app", nats.Name("billing"), guard.Option(guard.Config{Heartbeat: heartbeat.Relaxed()})), "guarded", func(*nats.Msg) {})
