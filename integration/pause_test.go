@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
+	"syscall"
 	"testing"
 	"time"
 
@@ -21,7 +23,7 @@ const clientEnv = "VIGIL_INTEGRATION_CLIENT"
 // clientName is the name of that subscriber.
 const clientName = "reader"
 
-// subscribe runs the process that startClient starts.
+// subscribe runs the process that startClient starts. After SIGTERM, it ends when its heartbeat has worked for a while.
 func subscribe(url string) int {
 	fault.ExitWithParent()
 	sub, err := subscriber.Connect(context.Background(), url, subscriber.Config{
@@ -38,8 +40,16 @@ func subscribe(url string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	terminated := make(chan os.Signal, 1)
+	signal.Notify(terminated, syscall.SIGTERM)
 	fmt.Println("subscribed")
-	<-sub.Done()
+	<-terminated
+	// A false alarm would come before data that is so much newer than the signal.
+	limit := time.Now().Add(2 * heartbeat.Default().Bound())
+	if !testenv.Poll(func() bool { return sub.Status().LastHeard.After(limit) }) {
+		return 1
+	}
+	sub.Close()
 	return 0
 }
 
@@ -69,7 +79,9 @@ func TestClientIsPaused(t *testing.T) {
 				h := newHost(t, mode, broker)
 				idle, told := startClient(t, h)
 				testenv.Must(t, idle.Pause(pause))
-				time.Sleep(2 * heartbeat.Default().Bound()) // long enough for a false alarm
+				testenv.Must(t, idle.Terminate())
+				testenv.Await(t, "the end of the client", idle.Done())
+				testenv.Must(t, idle.Err())
 				closedByBroker := 0
 				if broker == lab.Vigil && pause > 30*time.Second { // it closes a client that is silent for so long
 					closedByBroker = told.count(": server error: 'Stale Connection'")

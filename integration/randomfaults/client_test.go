@@ -125,6 +125,32 @@ func (c *client) awaitHealth() string {
 	return fmt.Sprintf("%v, %v: %v", s.State, s.Protection, s.ProtectionErr)
 }
 
+// awaitRecovery records the client's state after the faults. Its status alone proves nothing, because it may not have
+// detected the last fault yet. So new messages must arrive first, and the servers must have each of its lines.
+func (c *client) awaitRecovery() {
+	for _, s := range c.run.servers {
+		marker := nats.NewInbox()
+		hasArrived := becomesTrue(func() bool {
+			testenv.Must(c.run.t, s.Local.Publish(c.subject(), []byte(marker)))
+			return c.hasMarker(marker)
+		})
+		if !hasArrived { // receivesFromAll reports it
+			break
+		}
+	}
+	var problem string
+	var connections int
+	becomesTrue(func() bool {
+		connections = c.connections()
+		problem = c.awaitHealth()
+		return connections == c.kind.lines() || c.kind == plainNATS
+	})
+	c.update(func(o *observation) {
+		o.problem = problem
+		o.connections = connections
+	})
+}
+
 // receivesFromAll reports whether a new message of each server arrives. Earlier ones have then arrived, or are lost.
 func (c *client) receivesFromAll() bool {
 	for _, s := range c.run.servers {

@@ -54,17 +54,13 @@ func play(t *testing.T, s schedule) (history, []observation, []publication) {
 		h.applied = append(h.applied, r.apply(f))
 	}
 	stopShortSubs()
-	time.Sleep(2 * time.Second) // the time to detect the last fault; a client that it did not harm has no event
-	for _, c := range r.clients {
-		problem := c.awaitHealth()
-		var connections int
-		becomesTrue(func() bool {
-			connections = c.connections()
-			return connections == c.kind.lines() || c.kind == plainNATS
-		})
-		c.update(func(o *observation) { o.problem, o.connections = problem, connections })
+	for _, s := range r.senders {
+		s.awaitRecovery()
 	}
-	time.Sleep(time.Second) // the length of the load after the recovery; no event shows that a deaf window was the last
+	for _, c := range r.clients {
+		c.awaitRecovery()
+	}
+	time.Sleep(time.Second) // the length of the load after the recovery
 	stopPublishing()
 	stopSenders()
 

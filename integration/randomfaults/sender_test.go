@@ -116,6 +116,21 @@ func (s *sender) sendNext() (n int) {
 	return n
 }
 
+// awaitRecovery waits until a new message of the load has arrived at all servers, and the sender is connected. finish
+// reports a sender that does not recover.
+func (s *sender) awaitRecovery() {
+	next := len(s.snapshot().sent)
+	isNew := func(a arrival) bool { return a.number >= next }
+	becomesTrue(func() bool {
+		for _, arrivals := range s.snapshot().arrivals {
+			if !slices.ContainsFunc(arrivals, isNew) {
+				return false
+			}
+		}
+		return s.status().State == connection.StateConnected
+	})
+}
+
 // finish waits until a last message has arrived at all servers. Earlier ones have then arrived, or are lost.
 func (s *sender) finish() publication {
 	last := s.sendNext()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -135,9 +136,16 @@ func (r *trial) deadShare() time.Duration {
 	_, err := r.subscriber.QueueSubscribe("jobs", "workers", r.handle)
 	testenv.Must(r.t, err)
 	r.awaitFlow("jobs")
-	_, err = r.servers[2].Local.QueueSubscribe("jobs", "workers", r.handle)
+	var hasJob atomic.Bool
+	_, err = r.servers[2].Local.QueueSubscribe("jobs", "workers", func(m *nats.Msg) {
+		hasJob.Store(true)
+		r.handle(m)
+	})
 	testenv.Must(r.t, err)
-	r.missedDuring("jobs", func() { time.Sleep(5 * time.Second) }) // TCP's timeouts recover from the cuts
+	r.missedDuring("jobs", func() {
+		testenv.Eventually(r.t, "a job at server 2", hasJob.Load)
+		time.Sleep(5 * time.Second) // the length of the load from which TCP estimates its round trips
+	})
 
 	testenv.Must(r.t, r.servers[0].Host.Drop(fault.Both))
 	r.servers[0].Host.Kill()

@@ -1,9 +1,11 @@
 package slowlinks
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/internal/wait"
@@ -26,6 +28,8 @@ type link struct {
 	onFlood    func()
 	goroutines sync.WaitGroup
 
+	hasMarker atomic.Bool // the link has delivered a linkMarker
+
 	// Guarded by mu.
 	mu         sync.Mutex
 	carried    int          // bytes in both directions since begin
@@ -41,11 +45,11 @@ func (l *link) begin(pauseAfter int) {
 	l.carried, l.pauseAfter = 0, pauseAfter
 }
 
-// state returns the bytes that the link has carried since begin, and the end of its pause.
-func (l *link) state() (carried int, pauseEnd time.Time) {
+// bytes returns the bytes that the link has carried since begin.
+func (l *link) bytes() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.carried, l.pauseEnd
+	return l.carried
 }
 
 // reserve counts n bytes, and returns the time at which the last of them has entered the link.
@@ -123,6 +127,9 @@ func (l *link) forward(direction int, from, to net.Conn) {
 		for p := range packets {
 			l.sleepUntil(p.arrival)
 			_, _ = to.Write(p.data) // after an error, the other direction closes from
+			if bytes.Contains(p.data, []byte(linkMarker)) {
+				l.hasMarker.Store(true)
+			}
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 // storeAtLeaf starts a hub and a leaf node, and stores the messages in a stream of the leaf node.
 func (s *scene) storeAtLeaf(start leafNode) (near *nats.Conn) {
 	near = start(s, s.hub())
+	s.origin = near
 	s.createStream(near, jetstream.StreamConfig{Subjects: []string{subject}})
 	s.awaitDomain(s.far, "edge")
 	js := s.jetStream(near)

@@ -26,6 +26,9 @@ import (
 const (
 	subject = "data"
 	stream  = "DATA"
+	// These payloads follow the messages: see awaitCopies.
+	linkMarker = "all links?"
+	endMarker  = "the end"
 	// maxStall is shorter than testenv.Patience, because many scenes can fail for one mistake.
 	maxStall = 40 * time.Second
 )
@@ -43,10 +46,13 @@ type scene struct {
 	stalled *time.Timer     // ends ctx
 
 	// Used only by the test's goroutine.
-	far   *nats.Conn
-	links []*link
+	far      *nats.Conn
+	origin   *nats.Conn // has published the messages; always set with real sockets
+	links    []*link
+	onAnswer func() // is called when a server has answered; may be nil
 
 	probed   atomic.Bool   // an empty message has arrived
+	hasEnded atomic.Bool   // endMarker has arrived
 	complete chan struct{} // closed when as many messages have arrived as were sent
 
 	// Guarded by mu.
@@ -84,6 +90,9 @@ func (s *scene) connectDirectly(srv nats.InProcessConnProvider) *nats.Conn {
 	nc, err := natsserver.Connect("", nats.InProcessServer(srv))
 	s.must(err)
 	s.t.Cleanup(nc.Close)
+	if s.onAnswer != nil {
+		s.onAnswer()
+	}
 	return nc
 }
 
@@ -167,8 +176,7 @@ func (s *scene) progress() string {
 
 func (s *scene) carried() (sum int) {
 	for _, l := range s.links {
-		n, _ := l.state()
-		sum += n
+		sum += l.bytes()
 	}
 	return sum
 }
@@ -180,8 +188,14 @@ func (s *scene) message(i int) []byte {
 
 // record is called by the receiver with each message.
 func (s *scene) record(data []byte) {
-	if len(data) == 0 {
+	switch string(data) {
+	case "":
 		s.probed.Store(true)
+		return
+	case linkMarker:
+		return
+	case endMarker:
+		s.hasEnded.Store(true)
 		return
 	}
 	number := int(binary.BigEndian.Uint32(data))
@@ -237,7 +251,25 @@ func (s *scene) sendAtOnce(send func(data []byte) error) {
 
 // publishFrom publishes the messages with nats.go.
 func (s *scene) publishFrom(nc *nats.Conn) {
+	s.origin = nc
 	s.sendInOrder(func(data []byte) error { return nc.Publish(subject, data) })
+}
+
+// awaitCopies waits until second copies of the messages have had their chance to arrive. In virtual time, it waits for
+// longer than ack_wait. With real sockets, it waits until newer messages have passed each link, and then the receiver.
+func (s *scene) awaitCopies() {
+	if s.network != nil {
+		time.Sleep(s.shape.pause + 40*time.Second)
+		return
+	}
+	for _, l := range s.links {
+		testenv.Eventually(s.t, "a marker at the end of the link", func() bool {
+			s.must(s.origin.Publish(subject, []byte(linkMarker))) // repeated, because a packet may have only a part of one
+			return l.hasMarker.Load()
+		})
+	}
+	s.must(s.origin.Publish(subject, []byte(endMarker)))
+	testenv.Eventually(s.t, "the last marker", s.hasEnded.Load)
 }
 
 // finish checks that each message arrives once, and returns the bytes that the links have carried.
@@ -247,14 +279,7 @@ func (s *scene) finish(anyOrder bool) (carried int) {
 	case <-s.ctx.Done():
 		s.must(context.Cause(s.ctx))
 	}
-	// No event shows that no second copy will arrive. In virtual time, the test waits for longer than ack_wait.
-	_, pauseEnd := s.links[0].state()
-	time.Sleep(time.Until(pauseEnd)) // the rest of the fault
-	if s.network != nil {
-		time.Sleep(40 * time.Second)
-	} else {
-		time.Sleep(time.Second)
-	}
+	s.awaitCopies()
 	s.t.Log(s.progress())
 
 	s.mu.Lock()

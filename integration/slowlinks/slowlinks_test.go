@@ -5,7 +5,6 @@ package slowlinks
 
 import (
 	"os"
-	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -95,24 +94,9 @@ func TestSlowIsNotDead(t *testing.T) {
 // virtual lets one scene in virtual time run at a time. They use a whole CPU, and the scenes in real time need the other.
 var virtual sync.Mutex
 
-// starting is held in awaitSpareCPU.
-var starting sync.Mutex
-
-// awaitSpareCPU lets scenes start one at a time, and more slowly while goroutines wait for a CPU. If all started at once,
+// starting lets a scene with sockets begin when the first server of the previous one has answered. If all began at once,
 // a server could wait for seconds in Go's run queue, and its clients would be right to report that it hangs.
-func awaitSpareCPU() {
-	const step, maxLag, maxSteps = 30 * time.Millisecond, 10 * time.Millisecond, 10
-	starting.Lock()
-	defer starting.Unlock()
-	for range maxSteps {
-		due := time.Now().Add(step)
-		time.Sleep(step)
-		runtime.Gosched() // a timer puts its goroutine at the front of the run queue
-		if time.Since(due) < maxLag {
-			return
-		}
-	}
-}
+var starting sync.Mutex
 
 // compare runs the reference and each way in a scene of its own, and compares the bytes on their links.
 func (k task) compare(t *testing.T, shape shape, load load) {
@@ -123,23 +107,25 @@ func (k task) compare(t *testing.T, shape shape, load load) {
 	if !k.sockets {
 		virtual.Lock()
 		defer virtual.Unlock()
-		awaitSpareCPU()
 	}
 	ways := append([]way{{"reference", k.reference}}, k.ways...)
 	carried := make([]int, len(ways)) // 0 for a way that has failed, or that -run has not selected
 	for i, w := range ways {
-		play := func(t *testing.T) {
+		play := func(t *testing.T, onAnswer func()) {
 			s := newScene(t, k.sockets, shape, load)
+			s.onAnswer = onAnswer
 			w.run(s)
 			carried[i] = s.finish(k.anyOrder)
 		}
 		t.Run(w.name, func(t *testing.T) {
 			if k.sockets {
 				t.Parallel()
-				awaitSpareCPU()
-				play(t)
+				starting.Lock()
+				letNextStart := sync.OnceFunc(starting.Unlock)
+				defer letNextStart()
+				play(t, letNextStart)
 			} else {
-				virtualtime.Test(t, play)
+				virtualtime.Test(t, func(t *testing.T) { play(t, nil) })
 			}
 		})
 	}

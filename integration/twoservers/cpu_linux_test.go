@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"syscall"
@@ -64,6 +65,7 @@ func BenchmarkManySubscriptions(b *testing.B) {
 	start, idle := make(map[int]time.Duration), make(map[int]time.Duration)
 	for b.Loop() {
 		for _, n := range []int{1000, 10_000} {
+			goroutines := runtime.NumGoroutine()
 			nc, err := nats.Connect(servers[0].URL(), nats.Timeout(testenv.Patience), guard.Option(guard.Config{}))
 			testenv.Must(b, err)
 			before := settledCPU()
@@ -77,6 +79,7 @@ func BenchmarkManySubscriptions(b *testing.B) {
 			time.Sleep(idleTime) // the length of the measurement
 			idle[n] += ownCPU() - before
 			nc.Close()
+			testenv.Eventually(b, "the end of the subscriptions", func() bool { return runtime.NumGoroutine() <= goroutines })
 		}
 	}
 	b.ReportMetric(0, "ns/op")
@@ -85,9 +88,8 @@ func BenchmarkManySubscriptions(b *testing.B) {
 	b.ReportMetric(100*float64(idle[10_000])/float64(idleTime)/float64(b.N), "%-idle")
 }
 
-// settledCPU returns ownCPU after the earlier work has ended.
+// settledCPU returns ownCPU after the garbage of the earlier work is collected.
 func settledCPU() time.Duration {
-	time.Sleep(time.Second) // no event shows that the CPUs are idle
 	debug.FreeOSMemory()
 	return ownCPU()
 }
@@ -117,8 +119,6 @@ func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Durat
 		testenv.Must(b, nc.Publish(cfg.Subject, nil))
 		return counter.call(0).HasProbe
 	})
-	// The messages from the start of a second line stay in its tables for some seconds. This benchmark is for the time after.
-	time.Sleep(time.Second)
 	const window = 20_000 // twice as many messages fit into the queue of a subscription
 	data, sent := payload(0, 128), 0
 	send := func(messages int) counterStats {

@@ -72,6 +72,9 @@ func (d *driver) step(e lines.Event) {
 		d.do(a)
 	}
 	d.noteRefusal(now)
+	if onStep := d.session.proxy.cfg.onStep; onStep != nil {
+		onStep(e, actions)
+	}
 }
 
 func (d *driver) facts(now time.Time) (f lines.Facts) {

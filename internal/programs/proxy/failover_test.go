@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -200,8 +202,21 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	t.Parallel()
 	a, b := natstest.Start(t), natstest.Start(t)
 	b.RefuseConnects(t) // so that the client begins at a
+	found := make(chan struct{})
+	markFound := sync.OnceFunc(func() { close(found) })
+	var hasBegunToLeave atomic.Bool
+	onStep := func(e lines.Event, actions []lines.Action) {
+		for _, a := range actions {
+			if a.Kind == lines.Recheck || a.Kind == lines.CloseOwn {
+				hasBegunToLeave.Store(true)
+			}
+		}
+		if e.Kind == lines.Found {
+			markFound()
+		}
+	}
 	// With a shorter heartbeat, a late acknowledgement could make the paused server look dead.
-	p := start(t, Config{Servers: urlsOf(a, b), Heartbeat: heartbeat.Within(time.Second), PausedWait: time.Minute})
+	p := start(t, Config{Servers: urlsOf(a, b), Heartbeat: heartbeat.Within(time.Second), PausedWait: time.Minute, onStep: onStep})
 	nc := connect(t, p.url)
 	sub := subscribe(t, nc, "feed")
 	end := feed(t, a.URL())
@@ -212,12 +227,10 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	p.awaitReady(t, http.StatusServiceUnavailable, "stale connection")
 	if runtime.GOOS == "linux" { // only its kernel shows that a server is paused
 		b.Heal(t)
-		testenv.Eventually(t, "an answer of the other server", func() bool {
-			p.status.mu.Lock()
-			defer p.status.mu.Unlock()
-			return p.status.servers.Server == b.URL()
-		})
-		time.Sleep(100 * time.Millisecond) // a wrong move would come in this time; no event shows that the proxy stays
+		testenv.Await(t, "an answer of the other server", found)
+		if hasBegunToLeave.Load() {
+			t.Fatal("the proxy does not wait for the paused server")
+		}
 	}
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)

@@ -33,7 +33,8 @@ type Config struct {
 	// OnEvent is called with each event, one after another. No connection waits for it.
 	OnEvent func(Event)
 
-	network network // nil means TCP
+	network network                           // nil means TCP
+	onStep  func(lines.Event, []lines.Action) // shows tests each decision of a driver; may be nil
 }
 
 // acceptPause is the wait after a failed accept, for example without free file descriptors.
