@@ -88,15 +88,20 @@
 // *tls.Conn, or give the dialer a method SkipTLSHandshake that returns true. The guard then lets
 // the write wait.
 //
-// Without TLS and a WebSocket, two kinds of writes do not fail at their timeout. The guard holds
-// them, even above nats.ReconnectBufSize, and sends them when the socket has space:
+// With neither TLS nor a WebSocket, two kinds of writes do not fail at their timeout. The guard
+// holds them, and sends them when the socket has space:
 //
 //   - A write with a PING, of which the socket has accepted nothing. nats.go would discard it, and
-//     still expect the PONG.
-//   - A write that has waited while the socket accepted held messages.
+//     still expect the PONG. Such writes are held up to 8 MiB above nats.ReconnectBufSize. Further
+//     ones are discarded, as without the guard. A later PONG can then end their Conn.Flush.
+//   - A write that waits for held messages, if the socket has accepted at least its size since the
+//     previous write.
 //
-// Only one write can outlast nats.FlusherTimeout: in the first 8 s after Lost, a write above
-// nats.ReconnectBufSize waits up to 2 s.
+// With your dialer's TLS, a timeout during the wait for held messages ends the connection.
+//
+// After Lost, a write above nats.ReconnectBufSize first waits for the connection: up to 2 s in the
+// first 8 s, and later up to nats.FlusherTimeout. That time is added to its timeout. A call can
+// also wait for the write of the guard's PING, and then for its own.
 //
 // A WebSocket hides PINGs. If one times out there, Conn.Flush waits for the PONG of a later PING,
 // until the next reconnect. So give a WebSocket a nats.FlusherTimeout far above the detection time,
@@ -116,7 +121,8 @@
 // then continue in the background. If the process exits before they end, the messages may be lost.
 // The event Closed counts them in Unconfirmed. Only Conn.Flush shows that they have arrived.
 //
-// Before that, nats.go's own Close waits for a blocked write, as it does without the guard.
+// Before that, nats.go's own Close waits for a blocked write, as it does without the guard. It
+// drops its last buffer if that write times out.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

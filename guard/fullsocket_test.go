@@ -14,6 +14,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
@@ -82,10 +83,11 @@ func TestCallsTimeOutAtAFullSocket(t *testing.T) {
 			options := []nats.Option{
 				nats.SetCustomDialer(dialer),
 				nats.NoReconnect(),
+				nats.PingInterval(time.Hour), // a later PING would hide a lost one
 				nats.FlusherTimeout(10 * time.Millisecond),
 			}
 			if name == "guard" {
-				options = append(options, guard.Option(guard.Config{Heartbeat: never, OnEvent: r.Add}))
+				options = append(options, guard.Option(guard.Config{Heartbeat: heartbeat.Within(time.Hour), OnEvent: r.Add}))
 			}
 			nc := testenv.MustGet[*nats.Conn](t)(natsConnect(s.ClientURL(), options...))
 			defer nc.Close()
@@ -114,6 +116,9 @@ func TestCallsTimeOutAtAFullSocket(t *testing.T) {
 			m := testenv.MustGet[*nats.Msg](t)(sub.NextMsg(patience))
 			if string(m.Data) != "later" {
 				t.Errorf("a message of %d bytes has arrived, although its Publish has failed", len(m.Data))
+			}
+			if name == "guard" { // plain nats.go has lost a PING, and waits for the PONG of the next one
+				testenv.Must(t, nc.FlushTimeout(patience))
 			}
 		})
 	}

@@ -77,7 +77,7 @@ func (c *Conn) sendHeldBeforeClose() {
 	defer limit.Stop()
 	// This is a loop, because a late startHolding can interrupt the write.
 	for c.out.isHolding() && !c.HasEnded() {
-		c.release()
+		c.release(c.out.isHolding)
 	}
 }
 

@@ -10,6 +10,9 @@ import (
 // longAgo is a deadline that ends a blocked write.
 var longAgo = time.Unix(1, 0)
 
+// unlimited is the time that remains without a deadline.
+const unlimited time.Duration = math.MaxInt64
+
 // writeDeadline is the deadline that nats.go has set for its write. The socket has it too, unless
 // the transport has replaced it with longAgo.
 type writeDeadline struct {
@@ -33,21 +36,24 @@ func (d *writeDeadline) restore(socket net.Conn) {
 	_ = socket.SetWriteDeadline(d.at)
 }
 
+// exclude calls wait, and moves the deadline by the time that this takes. Only the goroutine that
+// writes may call it.
+func (d *writeDeadline) exclude(socket net.Conn, wait func()) {
+	remaining := d.remaining()
+	if remaining == unlimited {
+		wait()
+		return
+	}
+	_ = d.set(socket, time.Time{})
+	wait()
+	_ = d.set(socket, time.Now().Add(remaining))
+}
+
 func (d *writeDeadline) remaining() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.at.IsZero() {
-		return math.MaxInt64
+		return unlimited
 	}
 	return time.Until(d.at)
-}
-
-// SetWriteDeadline is called by nats.go before each write, for nats.FlusherTimeout. After the
-// write, nats.go calls it with the zero time.
-func (c *Conn) SetWriteDeadline(t time.Time) error {
-	err := c.out.deadline.set(c.Conn, t)
-	if t.IsZero() { // the write may have left held data, and there may be no next write
-		c.startRelease()
-	}
-	return err
 }

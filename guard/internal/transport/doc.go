@@ -26,7 +26,7 @@
 // and save these three kinds for the next transport:
 //
 //	taken back   the socket had accepted them, but they never left the machine     published.go
-//	held         nats.go wrote them while the transport was stale, full or ended   held.go
+//	held         the transport was stale or had ended, or their write timed out    held.go
 //	unflushed    they were in nats.go's buffer when it closed the transport        resend.go
 //
 // # Locks

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"cmp"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -17,6 +18,10 @@ import (
 // cannot be held or too much is held already. nats.go keeps its lock for the same time while it
 // dials.
 const maxHold = 2 * time.Second
+
+// maxPingExcess is how far writes with a PING may exceed the limit of the held data. A program that
+// calls Flush after each Publish would otherwise let that data grow without bound.
+const maxPingExcess = 8 << 20
 
 // heldWrites has data of nats.go that the socket has not accepted. The data goes to the socket when
 // the transport works again. If it ends, the next transport publishes the messages in the data.
@@ -124,18 +129,18 @@ func (c *Conn) startRelease() {
 	if c.mayRelease() {
 		// Owned by the transport. Ends when the socket has accepted the held data, times out, or is
 		// closed.
-		go c.release()
+		go c.release(c.mayRelease)
 	}
 }
 
 // release writes the held data to the socket. If that succeeds, later writes are no longer held.
 // startHolding interrupts it, and so does the deadline of a write that waits for it. The rest of
 // the data then stays held.
-func (c *Conn) release() {
+func (c *Conn) release(isWanted func() bool) {
 	h := &c.out.held
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !c.out.isHolding() {
+	if !isWanted() { // the state may have changed during the wait for the lock
 		return
 	}
 	c.out.deadline.restore(c.Conn)
@@ -154,24 +159,28 @@ func (c *Conn) release() {
 
 // isHeldFull reports whether more data is held than nats.go would buffer while it reconnects. It is
 // always true without a reconnect buffer, because the limit is negative then.
-func (c *Conn) isHeldFull() bool {
+func (c *Conn) isHeldFull() bool { return c.heldExcess() > 0 }
+
+func (c *Conn) heldExcess() int {
 	limit := cmp.Or(c.client.cfg.Options.ReconnectBufSize, nats.DefaultReconnectBufSize)
-	return c.out.held.size() > limit
+	return c.out.held.size() - limit
 }
 
 // awaitHeldData makes a write wait for the data that is held before it. It fails if nats.go's
-// deadline ends that wait. The socket has accepted the first written bytes of the write.
+// deadline ends that wait, or if no transport will send the data. The socket has accepted the first
+// written bytes of the write.
 func (c *Conn) awaitHeldData(written int) error {
 	if written == 0 { // the rest of a cut write is held even above the limit
 		if err := c.awaitHeldSpace(); err != nil {
 			return err
 		}
 	}
-	if c.mayRelease() {
-		c.release()
-	}
-	isUnfinished := c.mayRelease()
-	if isUnfinished && c.out.deadline.remaining() <= 0 {
+	c.release(c.mayRelease)
+	willResend := c.client.mayReconnect() && c.CanResend()
+	switch {
+	case c.HasEnded() && !willResend:
+		return net.ErrClosed
+	case c.mayRelease() && c.out.deadline.remaining() <= 0: // the release is unfinished
 		return os.ErrDeadlineExceeded
 	}
 	return nil
@@ -179,17 +188,20 @@ func (c *Conn) awaitHeldData(written int) error {
 
 // awaitHeldSpace delays a write while too much data is held. In the first lines.MaxSearch of the
 // stale time, it waits only for maxHold, so that Close gets nats.go's lock. Later it acts as a full
-// socket: it fails at nats.go's deadline.
+// socket: it fails at nats.go's deadline. After a recovery, the write has its whole time again,
+// because it must now wait for the release.
 func (c *Conn) awaitHeldSpace() error {
 	s := c.stale.Load()
 	if !s.has(holdWrites) || !c.isHeldFull() {
 		return nil
 	}
 	if time.Since(s.loss.At) < lines.MaxSearch {
-		c.awaitEndOfStale(s, maxHold)
+		c.out.deadline.exclude(c.Conn, func() { c.awaitEndOfStale(s, maxHold) })
 		return nil
 	}
-	isOver := c.awaitEndOfStale(s, c.out.deadline.remaining())
+	timeout := c.out.deadline.remaining()
+	var isOver bool
+	c.out.deadline.exclude(c.Conn, func() { isOver = c.awaitEndOfStale(s, timeout) })
 	if !isOver {
 		return os.ErrDeadlineExceeded
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"vigil/internal/client/takeback"
 )
@@ -24,6 +25,8 @@ type writer struct {
 	deadline writeDeadline
 	mode     atomicState[writeMode]
 	buffer   atomicState[bufferState]
+
+	sentBefore atomic.Int64 // Activity.Sent when nats.go set the deadline
 
 	published published  // messages that the socket has accepted
 	held      heldWrites // data that it has not accepted
@@ -65,6 +68,17 @@ func errCutWrite(written, total int) error {
 	return fmt.Errorf("write timeout after %d of %d bytes", written, total)
 }
 
+// SetWriteDeadline is called by nats.go before each write, for nats.FlusherTimeout. After the
+// write, nats.go calls it with the zero time.
+func (c *Conn) SetWriteDeadline(t time.Time) error {
+	c.out.sentBefore.Store(c.Activity.Sent.Load())
+	err := c.out.deadline.set(c.Conn, t)
+	if t.IsZero() { // the write may have left held data, and there may be no next write
+		c.startRelease()
+	}
+	return err
+}
+
 // Write is called by nats.go, TLS or the WebSocket.
 func (c *Conn) Write(b []byte) (int, error) {
 	if !c.HasTriedLogin() {
@@ -84,11 +98,9 @@ func (c *Conn) Write(b []byte) (int, error) {
 		return c.finishWrite(b, 0, nil)
 	}
 	c.out.bytes.Add(int64(len(b)))
-	sentBefore := c.Activity.Sent.Load()
 	written, err := c.writeOrHold(b)
-	if isTimeout(err) && c.HasTriedLogin() { // a login fails, and nats.go closes the transport
-		hasSentHeldData := c.Activity.Sent.Load()-sentBefore > int64(written)
-		written, err = c.handleTimeout(b, written, hasSentHeldData, err)
+	if isTimeout(err) && c.HasTriedLogin() { // during the login, a timeout is final
+		written, err = c.handleTimeout(b, written, err)
 	}
 	return c.finishWrite(b, written, err)
 }
@@ -117,25 +129,35 @@ func (c *Conn) writeOrHold(b []byte) (written int, err error) {
 	}
 }
 
-// handleTimeout decides about a write that has reached nats.go's deadline. It fails, as it does
-// without the guard. But it is held in two cases, in which the guard itself would do harm:
-//
-//   - The socket has accepted held data meanwhile. Without that data, b might have had space.
-//   - b has a PING, which may be the guard's. nats.go ignores the error of such a write, and would
-//     take each later PONG for the answer to the PING before its own.
-func (c *Conn) handleTimeout(b []byte, written int, hasSentHeldData bool, err error) (int, error) {
-	isTLSBroken := c.out.isAboveTLS && !c.out.isHolding() // the timeout was that of the socket
-	canHold := c.IsPlain() && !isTLSBroken
-	isCut := written > 0 // the server has only a part of an operation
+// handleTimeout returns the result of a write that has reached nats.go's deadline.
+func (c *Conn) handleTimeout(b []byte, written int, err error) (int, error) {
 	switch {
-	case canHold && hasSentHeldData, canHold && !isCut && hasPing(b):
+	case c.mustHoldAfterTimeout(b, written):
 		c.holdAfterTimeout(b, written)
 		return len(b), nil
-	case isCut:
+	case written > 0: // the server has only a part of an operation
 		return written, errCutWrite(written, len(b))
 	}
 	c.out.discard(b)
 	return 0, err
+}
+
+// mustHoldAfterTimeout reports whether a write is held in place of an error.
+func (c *Conn) mustHoldAfterTimeout(b []byte, written int) bool {
+	// A timeout of the socket breaks TLS. While writes are held, release handles that.
+	isTLSBroken := c.out.isAboveTLS && !c.out.isHolding()
+	if !c.IsPlain() || isTLSBroken {
+		return false
+	}
+	// Held data has taken the space that b would have had. Even with b, it does not grow.
+	// Sent rises when a release returns, so accepted includes all that the last one has sent.
+	accepted := c.Activity.Sent.Load() - c.out.sentBefore.Load()
+	if accepted >= int64(len(b)) {
+		return true
+	}
+	// The PING may be the guard's. nats.go ignores the error of its write, and would take each
+	// later PONG for the answer to the PING before its own.
+	return written == 0 && hasPing(b) && c.heldExcess() < maxPingExcess
 }
 
 const pingOperation = "PING\r\n"

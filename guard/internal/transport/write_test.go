@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"testing"
@@ -142,26 +143,30 @@ func TestWritesAfterHeldData(t *testing.T) {
 	const timeout = time.Millisecond
 	c, server := loggedInWithServer(t, &nats.Options{AllowReconnect: true})
 	makeStale(c)
-	_, _ = io.WriteString(c, "PUB held 0\r\n\r\n")
+	_, _ = io.WriteString(c, "PUB held.for.a.long.time 0\r\n\r\n")
 	c.MarkAlive()
 	if err := writeWithin(c, timeout, "PUB failed 0\r\n\r\n"); !isTimeout(err) {
 		t.Errorf("the server reads nothing, but the write has ended with %v", err)
 	}
-	mustRead(t, server, "PUB he")
+	mustRead(t, server, "PUB held.for.a.long.")
 	if err := writeWithin(c, timeout, "PUB delayed 0\r\n\r\n"); err != nil {
 		t.Errorf("the server reads, but the write has ended with %v", err)
 	}
-	mustRead(t, server, "ld 0\r\n\r\nPUB delayed 0\r\n\r\n")
+	mustRead(t, server, "t")
+	if err := writeWithin(c, timeout, "PUB failed 0\r\n\r\n"); !isTimeout(err) {
+		t.Errorf("the server reads too slowly, but the write has ended with %v", err)
+	}
+	mustRead(t, server, "ime 0\r\n\r\nPUB delayed 0\r\n\r\n")
 }
 
 // The held data uses most of the write's time. The cut that follows must not end the transport.
 func TestWriteIsCutAfterHeldData(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, server := loggedInWithServer(t, &nats.Options{})
-		c.holdAfterTimeout([]byte("PING\r\n"), 0)
+		c.holdAfterTimeout([]byte("PING\r\nPING\r\n"), 0)
 		result := make(chan error, 1)
 		go func() { result <- writeWithin(c, time.Second, "PUB a 1\r\nx\r\n") }()
-		mustRead(t, server, "PING\r\nPUB")
+		mustRead(t, server, "PING\r\nPING\r\nPUB")
 		if err := <-result; err != nil {
 			t.Fatal(err)
 		}
@@ -187,6 +192,50 @@ func TestHeldPingWriteNeedsAReconnectBuffer(t *testing.T) {
 	}
 }
 
+// The guard's own wait must not use up the time of a write.
+func TestWriteAboveTheLimitSurvivesTheRecovery(t *testing.T) {
+	for _, staleFor := range []time.Duration{0, time.Minute} {
+		for _, isAboveTLS := range []bool{false, true} {
+			virtualtime.Test(t, func(t *testing.T) {
+				const first, second = "PUB a 0\r\n\r\n", "PUB b 0\r\n\r\n"
+				c, server := loggedInWithServer(t, &nats.Options{AllowReconnect: true, ReconnectBufSize: 1})
+				c.out.isAboveTLS = isAboveTLS
+				makeStale(c)
+				c.StaleLoss().At = time.Now().Add(-staleFor)
+				_, _ = io.WriteString(c, first)
+				// MarkAlive, but without its goroutine, whose wait for a lock would stop virtual time.
+				time.AfterFunc(time.Second, func() { close(c.stale.Swap(nil).aliveAgain) })
+				go func() { _ = writeWithin(c, 1100*time.Millisecond, second) }()
+				time.Sleep(2 * time.Second)
+				mustRead(t, server, first+second)
+			})
+		}
+	}
+}
+
+// Without the guard, each of these writes fails, too.
+func TestWriteWithPingFails(t *testing.T) {
+	for name, prepare := range map[string]func(*Conn){
+		"TLS is broken": func(c *Conn) { c.out.isAboveTLS = true },
+		"too much is held": func(c *Conn) {
+			c.holdAfterTimeout(bytes.Repeat([]byte(pingOperation), maxPingExcess/len(pingOperation)+1), 0)
+		},
+		"no transport follows": func(c *Conn) {
+			c.holdAfterTimeout([]byte(pingOperation), 0)
+			c.Close()
+		},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c := loggedIn(t, &nats.Options{ReconnectBufSize: -1})
+			defer c.Close()
+			prepare(c)
+			if writeWithin(c, time.Second, pingOperation) == nil {
+				t.Errorf("%s, but the write has succeeded", name)
+			}
+		})
+	}
+}
+
 // makeStale makes c hold its writes, as if it had been stale for a long time.
 func makeStale(c *Conn) {
 	s := &staleness{loss: new(connection.Loss), aliveAgain: make(chan struct{})}
@@ -205,7 +254,7 @@ func TestTimeoutAboveTLSEndsTheRelease(t *testing.T) {
 		makeStale(c)
 		_, _ = io.WriteString(c, message)
 		time.AfterFunc(time.Second, func() { _ = c.SetWriteDeadline(time.Now()) })
-		c.release()
+		c.release(c.out.isHolding)
 		if !c.HasEnded() || string(c.unsent()) != message {
 			t.Errorf("%q is unsent, and the transport has ended with %v", c.unsent(), c.EndLoss())
 		}
