@@ -160,6 +160,7 @@ func TestLabInterrupted(t *testing.T) {
 				want++ // the isolated process between them
 			}
 			testenv.Eventually(t, "the lab's brokers run", func() bool { return len(descendants(pid)) >= want })
+			time.Sleep(500 * time.Millisecond) // the time of the interrupt within the run; the checks hold for any time
 			family := descendants(pid)
 			p.signal(t, os.Interrupt)
 			if status := p.status(t); status != 130 {

@@ -44,7 +44,7 @@ func subscribe(url string) int {
 	signal.Notify(terminated, syscall.SIGTERM)
 	fmt.Println("subscribed")
 	<-terminated
-	// A false alarm would come before data that is so much newer than the signal.
+	// A false alarm would come within two detection times.
 	limit := time.Now().Add(2 * heartbeat.Default().Bound())
 	if !testenv.Poll(func() bool { return sub.Status().LastHeard.After(limit) }) {
 		return 1

@@ -141,9 +141,10 @@ func (c *client) awaitRecovery() {
 	var problem string
 	var connections int
 	becomesTrue(func() bool {
-		connections = c.connections()
+		hasEachLine := c.connections() >= c.kind.lines()
 		problem = c.awaitHealth()
-		return connections == c.kind.lines() || c.kind == plainNATS
+		connections = c.connections()
+		return hasEachLine && connections == c.kind.lines() || c.kind == plainNATS
 	})
 	c.update(func(o *observation) {
 		o.problem = problem

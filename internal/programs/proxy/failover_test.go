@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -201,9 +200,8 @@ func (p *running) awaitQuickPongs(t *testing.T) {
 func TestPauseCostsNoMessage(t *testing.T) {
 	t.Parallel()
 	a, b := natstest.Start(t), natstest.Start(t)
-	b.RefuseConnects(t) // so that the client begins at a
-	found := make(chan struct{})
-	markFound := sync.OnceFunc(func() { close(found) })
+	b.RefuseConnects(t)        // so that the client begins at a
+	var decisions atomic.Int64 // since the other server has answered
 	var hasBegunToLeave atomic.Bool
 	onStep := func(e lines.Event, actions []lines.Action) {
 		for _, a := range actions {
@@ -211,8 +209,8 @@ func TestPauseCostsNoMessage(t *testing.T) {
 				hasBegunToLeave.Store(true)
 			}
 		}
-		if e.Kind == lines.Found {
-			markFound()
+		if e.Kind == lines.Found || decisions.Load() > 0 {
+			decisions.Add(1)
 		}
 	}
 	// With a shorter heartbeat, a late acknowledgement could make the paused server look dead.
@@ -227,7 +225,9 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	p.awaitReady(t, http.StatusServiceUnavailable, "stale connection")
 	if runtime.GOOS == "linux" { // only its kernel shows that a server is paused
 		b.Heal(t)
-		testenv.Await(t, "an answer of the other server", found)
+		testenv.Eventually(t, "the decisions after an answer of the other server", func() bool {
+			return decisions.Load() >= 5 || hasBegunToLeave.Load() // one every liveness.PollInterval
+		})
 		if hasBegunToLeave.Load() {
 			t.Fatal("the proxy does not wait for the paused server")
 		}
