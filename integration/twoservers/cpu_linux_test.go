@@ -15,6 +15,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/internal/client/merge"
 	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
@@ -224,6 +225,7 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 	}
 	if isRedundant {
 		<-protected
+		awaitEndOfStart(sub.Status)
 	}
 	return func() string {
 		status, stats := sub.Status(), sub.Stats().Connection
@@ -232,6 +234,13 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 		}
 		return ""
 	}, ctx.Err()
+}
+
+// awaitEndOfStart waits for a PONG after the start of a second line. Messages from that start would stay in its tables
+// for some seconds, and this benchmark is for the time after.
+func awaitEndOfStart(status func() connection.Status) {
+	end := time.Now().Add(4 * merge.Overlap)                           // twice its length
+	testenv.Poll(func() bool { return status().LastHeard.After(end) }) // a silent server is reported as a loss
 }
 
 // untilProtected returns a channel that is closed when onEvent gets an EventProtected, or when ctx ends.
@@ -257,6 +266,7 @@ func subscribeGuardedCounter(ctx context.Context, cfg counterConfig, handle func
 		return nil, err
 	}
 	<-protected
+	awaitEndOfStart(func() connection.Status { return guard.Status(nc) })
 	return func() string {
 		r := guard.Client(nc).Report()
 		if r.Stats.Losses > 0 || r.Status.Protection != connection.Protected || r.Stats.SecondLines != 1 {
