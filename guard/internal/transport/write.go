@@ -149,7 +149,7 @@ func (c *Conn) mustHoldAfterTimeout(b []byte, written int) bool {
 	if !c.IsPlain() || isTLSBroken {
 		return false
 	}
-	// Held data has taken the space that b would have had. Even with b, it does not grow.
+	// Held data has taken the space that b would have had. So holding b adds no more than has left.
 	// Sent rises when a release returns, so accepted includes all that the last one has sent.
 	accepted := c.Activity.Sent.Load() - c.out.sentBefore.Load()
 	if accepted >= int64(len(b)) {
