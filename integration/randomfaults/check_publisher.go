@@ -3,6 +3,7 @@ package randomfaults
 //vigil:pure
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -44,17 +45,21 @@ func (p publication) lost() (numbers []int) {
 	return numbers
 }
 
-// checkLosses subtracts each lost message from the first report after its Publish that has a rest.
+// checkLosses subtracts each lost message from the first excuse after its Publish that has a rest.
 func (c publisherChecker) checkLosses() {
-	reports := slices.Clone(c.publisher.resumes)
+	excuses := slices.Clone(c.publisher.unobserved)
+	for _, r := range c.publisher.resumes {
+		excuses = append(excuses, excuse{r.at, r.unconfirmed})
+	}
+	slices.SortFunc(excuses, func(a, b excuse) int { return cmp.Compare(a.at, b.at) })
 	for _, n := range c.publisher.lost() {
 		sentAt := c.publisher.sent[n].at
-		i := slices.IndexFunc(reports, func(r resume) bool { return r.at >= sentAt && r.unconfirmed > 0 })
+		i := slices.IndexFunc(excuses, func(e excuse) bool { return e.at >= sentAt && e.count > 0 })
 		if i < 0 {
 			c.found.add(ruleUnconfirmed, "message %d of %.3f s", n, sentAt.Seconds())
 			continue
 		}
-		reports[i].unconfirmed--
+		excuses[i].count--
 	}
 }
 

@@ -44,6 +44,7 @@ func TestPublisherRules(t *testing.T) {
 	atOtherServer := func(e *publisherExample) { e.applied[0].server = 1 }
 	stayed := func(e *publisherExample) { e.resumes[0].to = 0 }
 	refused := func(e *publisherExample) { e.publication.sent[1].hasFailed = true }
+	unobserved := func(e *publisherExample) { e.unobserved = []excuse{{at: 4 * time.Second, count: 1}} }
 	stuck := func(e *publisherExample) { e.problem = "not connected" }
 
 	for _, c := range []struct {
@@ -57,6 +58,8 @@ func TestPublisherRules(t *testing.T) {
 		{"loss without a report", "0234", "0234", nil, ruleUnconfirmed},
 		{"one more than reported", "034", "034", changes{unconfirmed(1)}, ruleUnconfirmed},
 		{"loss after the report", "0124", "0124", changes{unconfirmed(2)}, ruleUnconfirmed},
+		{"read by a server without subscribers", "0124", "0124", changes{unobserved}, noRule},
+		{"one more than that server has read", "012", "012", changes{unobserved}, ruleUnconfirmed},
 		{"refused by Publish", "0234", "0234", changes{refused}, noRule},
 		{"twice", "01234", "011234", nil, ruleOnce},
 		{"twice after a pause", "01234", "01234b", changes{paused}, ruleOnce},

@@ -31,12 +31,16 @@ func (r *run) apply(planned plannedFault) appliedFault {
 	testenv.Must(r.t, r.begin(f))
 	time.Sleep(f.length) // the kernel applies the fault in real time
 	testenv.Must(r.t, r.repair(f))
+	repaired := r.now()
 	r.logf("REPAIRED")
 	r.servers.AwaitRoutes()
 	r.logf("ROUTES WORK")
 	if f.kind.endsServer() {
 		r.flushRoutes(f.server) // the new server learns the subscriptions
 		r.setDown(f.server, false)
+		for _, s := range r.senders {
+			s.countUnobserved(f.server, repaired)
+		}
 	}
 	return f
 }

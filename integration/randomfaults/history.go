@@ -50,11 +50,18 @@ type window struct{ from, to time.Duration }
 
 // publication has the facts about one publisher. Its messages are the numbers from 0.
 type publication struct {
-	kind     clientKind
-	sent     []attempt   // by number
-	arrivals [][]arrival // by server: what a subscriber on that server's host has received, in order
-	resumes  []resume    // in order
-	problem  string      // why the publisher has not recovered, or ""
+	kind       clientKind
+	sent       []attempt   // by number
+	arrivals   [][]arrival // by server: what a subscriber on that server's host has received, in order
+	resumes    []resume    // in order
+	problem    string      // why the publisher has not recovered, or ""
+	unobserved []excuse    // read by a new server before it had a route or the test's subscription
+}
+
+// excuse explains up to count lost messages that were published before a time.
+type excuse struct {
+	at    time.Duration
+	count int
 }
 
 // attempt is a call of Publish.

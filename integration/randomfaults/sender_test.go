@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -114,6 +115,22 @@ func (s *sender) sendNext() (n int) {
 		s.update(func(p *publication) { p.sent[n].hasFailed = true })
 	}
 	return n
+}
+
+// countUnobserved is called when a server that has started again has its subscriptions. The sender may have connected
+// before them. The server's own count then shows how many of its messages had no subscriber.
+func (s *sender) countUnobserved(server int, started time.Duration) {
+	observed := 0
+	for _, a := range s.snapshot().arrivals[server] {
+		if a.at >= started {
+			observed++
+		}
+	}
+	read := int(s.run.servers[server].State().Published[string(s.kind)])
+	if read > observed {
+		s.run.logf("%s: server %d has read %d messages, and delivered %d", s.kind, server, read, observed)
+		s.update(func(p *publication) { p.unobserved = append(p.unobserved, excuse{s.run.now(), read - observed}) })
+	}
 }
 
 // awaitRecovery waits until a new message of the load has arrived at all servers, and the sender is connected. finish

@@ -27,9 +27,10 @@ const (
 
 // State lists the connections of a server.
 type State struct {
-	Routes  []uint64 // their IDs, which a process uses only once
-	Clients []string // their names
-	Logins  uint64   // the connections that clients have opened since the start
+	Routes    []uint64         // their IDs, which a process uses only once
+	Clients   []string         // their names
+	Logins    uint64           // the connections that clients have opened since the start
+	Published map[string]int64 // the messages that the server has read, by the name of the client
 }
 
 // serve runs a nats-server until its process is killed. The argument is its directory. SIGTERM begins lame duck mode.
@@ -108,12 +109,13 @@ func writeState(w io.Writer, s *server.Server) {
 	if err != nil {
 		return
 	}
-	state := State{Logins: general.TotalConnections}
+	state := State{Logins: general.TotalConnections, Published: make(map[string]int64)}
 	for _, r := range routes.Routes {
 		state.Routes = append(state.Routes, r.Rid)
 	}
 	for _, c := range clients.Conns {
 		state.Clients = append(state.Clients, c.Name)
+		state.Published[c.Name] += c.InMsgs
 	}
 	_ = json.NewEncoder(w).Encode(state)
 }
