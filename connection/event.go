@@ -151,9 +151,9 @@ type Event struct {
 	// DeafFrom and DeafTo are the deaf window: messages published between these times may have been missed. Set for
 	// Resumed, and for a LinesDiffer that reports a gap.
 	//
-	// DeafFrom is when the client sent the last PING that the broker has answered on the lost connection. Some of the
-	// messages published since then may have arrived. DeafTo is when the broker confirmed the subscriptions on the new
-	// connection. If no message was missed, both times are the same.
+	// DeafFrom is when the client sent the last PING that the old broker has answered. Later messages may have arrived, and
+	// earlier ones may still have been on their way to that broker: fetch from a little earlier. DeafTo is when the broker
+	// confirmed the subscriptions on the new connection. If no message was missed, both times are the same.
 	//
 	// In a cluster, DeafTo is 250 ms later, because the other servers must learn of the subscriptions. A stale connection
 	// that works again has a window there, too: its server may have lost its routes, and needs up to 2 s more for new

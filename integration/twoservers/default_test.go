@@ -12,6 +12,7 @@ import (
 )
 
 // wantCovered checks that the missed messages of a feed were published in the deaf window. The feed must have stopped.
+// It must publish at the lost server, because a PONG of that server can overtake a message that is still in a route.
 func wantCovered(t *testing.T, resumed subscriber.Event, f *feed, missed []int) {
 	t.Helper()
 	for _, n := range missed {

@@ -169,7 +169,8 @@ func TestMixedSubscriptions(t *testing.T) {
 	cl := c.connect(c.brokers[0].URL(), subscriber.Config{})
 	redundant, plain := cl.subscribe("redundant", subscriber.Redundant()), cl.subscribe("plain")
 	member, replay := cl.subscribe("work", subscriber.Queue("workers")), cl.subscribe("stored", subscriber.Replay())
-	f := startFeed(t, usualGap, publishTo(nc, 16, "redundant", "plain", "work", "stored"))
+	f := startFeed(t, usualGap, publishTo(nc, 16, "redundant", "work", "stored"))
+	plainFeed := startFeed(t, usualGap, publishTo(c.direct(c.brokers[0]), 16, "plain")) // see wantCovered
 	for _, r := range []*receiver{redundant, plain, member, replay} {
 		r.awaitMore(3)
 	}
@@ -194,8 +195,8 @@ func TestMixedSubscriptions(t *testing.T) {
 	last := f.stop()
 	redundant.wantAll(last)
 	replay.wantAll(last)
-	plain.awaitNumber(last)
-	wantCovered(t, resumed, f, plain.missed())
+	plain.awaitNumber(plainFeed.stop())
+	wantCovered(t, resumed, plainFeed, plain.missed())
 	member.missed() // it may miss messages, but must not get one twice
 }
 
