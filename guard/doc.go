@@ -97,7 +97,8 @@
 //   - A write that waits for held messages, if the socket has accepted at least its size since the
 //     previous write.
 //
-// With your dialer's TLS, a timeout during the wait for held messages ends the connection.
+// With your dialer's TLS, a write waits for held messages while the socket accepts 16 KiB of them
+// in each nats.FlusherTimeout. Otherwise the connection ends.
 //
 // After Lost, a write above nats.ReconnectBufSize first waits for the connection: up to 2 s in the
 // first 8 s, and later up to nats.FlusherTimeout. That time is added to its timeout. A call can

@@ -36,6 +36,16 @@ func (d *writeDeadline) restore(socket net.Conn) {
 	_ = socket.SetWriteDeadline(d.at)
 }
 
+// renew moves the deadline, if there is one, to timeout from now.
+func (d *writeDeadline) renew(socket net.Conn, timeout time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.at.IsZero() {
+		d.at = time.Now().Add(timeout)
+		_ = socket.SetWriteDeadline(d.at)
+	}
+}
+
 // exclude calls wait, and moves the deadline by the time that this takes. Only the goroutine that
 // writes may call it.
 func (d *writeDeadline) exclude(socket net.Conn, wait func()) {

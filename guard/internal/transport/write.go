@@ -186,9 +186,11 @@ func (c *Conn) writeSocket(b []byte) (written int, err error) {
 	return written, err
 }
 
-// writeChunks writes b in chunks if the kernel has no TCP_INFO.
+// writeChunks writes b in chunks if the kernel has no TCP_INFO. It also does that for held data
+// above TLS: a timeout would end the transport there, so each chunk gets the whole time.
 func (c *Conn) writeChunks(b []byte) (written int, err error) {
-	if c.Activity.KnowsTCP() {
+	renewsDeadline := c.out.isAboveTLS && c.out.isHolding()
+	if c.Activity.KnowsTCP() && !renewsDeadline {
 		return c.Socket.Write(b)
 	}
 	for chunk := range slices.Chunk(b, writeChunk) {
@@ -196,6 +198,9 @@ func (c *Conn) writeChunks(b []byte) (written int, err error) {
 		written += n
 		if err != nil {
 			return written, err
+		}
+		if renewsDeadline {
+			c.out.deadline.renew(c.Conn, c.client.cfg.Options.FlusherTimeout)
 		}
 	}
 	return written, nil

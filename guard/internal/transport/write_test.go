@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -198,7 +199,7 @@ func TestWriteAboveTheLimitSurvivesTheRecovery(t *testing.T) {
 		for _, isAboveTLS := range []bool{false, true} {
 			virtualtime.Test(t, func(t *testing.T) {
 				const first, second = "PUB a 0\r\n\r\n", "PUB b 0\r\n\r\n"
-				c, server := loggedInWithServer(t, &nats.Options{AllowReconnect: true, ReconnectBufSize: 1})
+				c, server := loggedInWithServer(t, &nats.Options{AllowReconnect: true, ReconnectBufSize: 1, FlusherTimeout: 1100 * time.Millisecond})
 				c.out.isAboveTLS = isAboveTLS
 				makeStale(c)
 				c.StaleLoss().At = time.Now().Add(-staleFor)
@@ -234,6 +235,22 @@ func TestWriteWithPingFails(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The held data needs longer than nats.FlusherTimeout, but each of nats.go's own writes would not.
+func TestSlowReleaseAboveTLS(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, server := loggedInWithServer(t, &nats.Options{FlusherTimeout: time.Second})
+		c.out.isAboveTLS = true
+		part := strings.Repeat(pingOperation, writeChunk)
+		c.holdAfterTimeout([]byte(strings.Repeat(part, 10)), 0)
+		go func() { _ = writeWithin(c, time.Second, "PONG\r\n") }()
+		for range 10 {
+			time.Sleep(time.Second / 2)
+			mustRead(t, server, part)
+		}
+		mustRead(t, server, "PONG\r\n")
+	})
 }
 
 // makeStale makes c hold its writes, as if it had been stale for a long time.
