@@ -134,8 +134,9 @@ func (c *client) awaitRecovery() {
 			testenv.Must(c.run.t, s.Local.Publish(c.subject(), []byte(marker)))
 			return c.hasMarker(marker)
 		})
-		if !hasArrived { // receivesFromAll reports it
-			break
+		if !hasArrived {
+			c.update(func(o *observation) { o.problem = "receives nothing from " + s.URL() })
+			return
 		}
 	}
 	var problem string

@@ -133,12 +133,11 @@ func (s *sender) countUnobserved(server int, started time.Duration) {
 	}
 }
 
-// awaitRecovery waits until a new message of the load has arrived at all servers, and the sender is connected. finish
-// reports a sender that does not recover.
+// awaitRecovery waits until a new message of the load has arrived at all servers, and the sender is connected.
 func (s *sender) awaitRecovery() {
 	next := len(s.snapshot().sent)
 	isNew := func(a arrival) bool { return a.number >= next }
-	becomesTrue(func() bool {
+	hasRecovered := becomesTrue(func() bool {
 		for _, arrivals := range s.snapshot().arrivals {
 			if !slices.ContainsFunc(arrivals, isNew) {
 				return false
@@ -146,6 +145,9 @@ func (s *sender) awaitRecovery() {
 		}
 		return s.status().State == connection.StateConnected
 	})
+	if !hasRecovered {
+		s.update(func(p *publication) { p.problem = "is not connected, or does not reach all servers" })
+	}
 }
 
 // finish waits until a last message has arrived at all servers. Earlier ones have then arrived, or are lost.
