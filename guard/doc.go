@@ -114,16 +114,24 @@
 // is full, the guard tries that for up to nats.FlusherTimeout, or 2 s if the server's machine seems
 // to be gone.
 //
-// If a PONG is more than 200 ms late and published messages are unconfirmed, the socket then stays
-// half-closed, so that a paused server can read them. The socket keeps one goroutine until the
-// server closes it, for at most 2 minutes.
+// If no PING of the guard has confirmed the last published messages, Close then half-closes the
+// socket, and waits until the server has read them. That usually takes one round trip. On a closed
+// socket, a PONG would cause a reset, which discards the messages. The wait ends after a second
+// without progress, unless the server is paused and owes a PONG. An idle connection closes at once.
 //
-// Conn.Close waits at most 5 s for both steps together, and for the second one only on Linux. They
-// then continue in the background. If the process exits before they end, the messages may be lost.
-// The event Closed counts them in Unconfirmed. Only Conn.Flush shows that they have arrived.
+// Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
+// is called after that wait. The event Closed counts the messages that may be lost in Unconfirmed.
+// If there are any, Close waits up to 100 ms more for OnEvent. A socket whose server is reachable
+// and owes a PONG then keeps one goroutine until the server closes it, for at most 2 minutes.
 //
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard. It
 // drops its last buffer if that write times out.
+//
+// Conn.ForceReconnect half-closes in the same way. It waits at most 2 s, and only 200 ms without
+// progress. Only Linux shows progress and pauses.
+//
+// On Windows, and if your dialer hides the socket, there is no half-close. Close waits two round
+// trips for a PONG, and Closed counts messages only if the server is late. Call Conn.Flush there.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

@@ -204,6 +204,7 @@ func (d *driver) searchSpareLocked(r search.Request, m *twolines.Merger) {
 		isWanted := d.forSpare == s
 		if isWanted {
 			d.spare = x
+			x.Transport.UseForReplies()
 			m.Adopt(x)
 			d.stepLocked(lines.Event{Kind: lines.Found, At: time.Now()})
 		}

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"sync/atomic"
+	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
@@ -13,13 +14,14 @@ type emitter struct {
 	onEvent func(connection.Event) // may be nil
 	log     *liveness.Log
 	queue   *liveness.Queue // events of hub that are not delivered yet
+	closed  chan struct{}   // closed when EventClosed is delivered
 
 	hub          liveness.Hub // gets all events, and counts them for Stats
 	isDelivering atomic.Bool  // a goroutine runs deliver
 }
 
 func newEmitter(onEvent func(connection.Event), log *liveness.Log) *emitter {
-	em := &emitter{onEvent: onEvent, log: log}
+	em := &emitter{onEvent: onEvent, log: log, closed: make(chan struct{})}
 	em.queue = em.hub.Add()
 	return em
 }
@@ -47,9 +49,23 @@ func (em *emitter) deliver() {
 		if em.onEvent != nil {
 			em.onEvent(e)
 		}
+		if e.Kind == connection.EventClosed {
+			close(em.closed)
+		}
 	}
 	em.isDelivering.Store(false)
 	if em.hub.Waits(em.queue) { // an event was queued after the last Take
 		em.startDelivery()
+	}
+}
+
+// maxEventWait limits awaitClosed. OnEvent may be slow, or may itself have called Close.
+const maxEventWait = 100 * time.Millisecond
+
+// awaitClosed waits until EventClosed is delivered.
+func (em *emitter) awaitClosed() {
+	select {
+	case <-em.closed:
+	case <-time.After(maxEventWait):
 	}
 }

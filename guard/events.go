@@ -257,21 +257,26 @@ func (g *guard) onClosed(nc *nats.Conn) {
 	}
 	errorHandler := nc.ErrorHandler()
 	g.mu.Lock()
-	defer g.mu.Unlock()
 	if g.current.State == connection.StateClosed {
+		g.mu.Unlock()
 		return
 	}
 	now := time.Now()
 	end.status = g.current
 	end.lastAttempt = g.lastErr
-	e := connection.Event{Kind: connection.EventClosed, At: now, Err: end.reason(now)}
-	// A healthy server gets all messages after Close, although no PONG confirms them.
-	if g.current.State == connection.StateReconnecting || g.latest.IsLate(now) {
-		e.Unconfirmed = g.client.UnconfirmedLocked()
-	}
+	g.emitConnectedLocked(g.latest)
 	g.setStateLocked(connection.StateClosed, now)
 	g.client.Finish()
 	g.setCandidateLocked(nil)
+	g.mu.Unlock()
+
+	unconfirmed := g.latestTransport().AwaitClose()
+	e := connection.Event{
+		Kind:        connection.EventClosed,
+		At:          time.Now(),
+		Err:         end.reason(now),
+		Unconfirmed: unconfirmed,
+	}
 	g.events.emit(e)
 	isReported := g.cfg.OnEvent != nil || g.cfg.Logger != nil || g.isExtra()
 	if e.Err != nil && !isReported && errorHandler != nil {

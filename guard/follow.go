@@ -26,6 +26,7 @@ func (g *guard) onFirstConnect(nc *nats.Conn) {
 	c.Watch()
 	g.onConnected(c, time.Now())
 	if loss := c.EndLoss(); loss != nil { // an end before onConnected was not reported
+		c.End(loss) // waits until the unconfirmed messages are known
 		g.onLoss(c, lines.Ended, loss)
 	}
 	// Owned by nc. Ends when nc is closed.

@@ -59,6 +59,7 @@ func (g *guard) hook(o *nats.Options) {
 	g.hookLogin(o)
 	g.hookErrors(o)
 	g.hookLameDuck(o)
+	g.hookClosed(o)
 	continueAfterRefusals(o)
 	// The guard sends PINGs sooner. With a short interval, nats.go itself would close slow
 	// connections as stale.
@@ -78,6 +79,21 @@ func (g *guard) hookLameDuck(o *nats.Options) {
 		if own != nil {
 			own(nc)
 		}
+	}
+}
+
+// hookClosed delays the program's ClosedHandler until the server has read the last messages.
+// nats.go calls it before it closes the transport, and many programs exit then.
+func (g *guard) hookClosed(o *nats.Options) {
+	own := o.ClosedCB
+	if own == nil {
+		return
+	}
+	o.ClosedCB = func(nc *nats.Conn) {
+		if nc == g.client.Conn() {
+			g.latestTransport().AwaitClose()
+		}
+		own(nc)
 	}
 }
 

@@ -86,6 +86,8 @@ func (g transportHost) OnClose(c *transport.Conn) {
 	reconnects := g.hasConnected() && !g.client.IsClosed() // then nats.go holds its lock
 	if reconnects && c == g.latest && c.HasTriedLogin() {
 		g.outage.recount(c) // a write may have been in progress at the loss
-		g.outage.sinceLastPong = g.client.UnconfirmedLocked()
+		g.outage.sinceLastPong = g.client.CountLossLocked()
 	}
 }
+
+func (g transportHost) AwaitClosedEvent() { g.events.awaitClosed() }

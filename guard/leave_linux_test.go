@@ -291,6 +291,7 @@ func (d *keepingDialer) Dial(network, address string) (net.Conn, error) {
 
 // Close comes after a PONG is late, and before the connection is stale.
 func TestCloseCountsMessagesOfALateServer(t *testing.T) {
+	testenv.NeedAll(t) // 6 s
 	t.Parallel()
 	url, paused := startPausingServer(t, nil)
 	nc, r := connectWith(t, url, guard.Config{Heartbeat: never})

@@ -144,6 +144,13 @@ func UnflushedLocked(nc *nats.Conn) []byte {
 	return bytes.Clone(*buffer)
 }
 
+// IsConnectedLocked is nc.IsConnected while nats.go holds its lock. It returns false if the status
+// cannot be read.
+func IsConnectedLocked(nc *nats.Conn) bool {
+	status := field[nats.Status](reflect.ValueOf(nc), "status")
+	return status != nil && *status == nats.CONNECTED
+}
+
 func writeBuffer(nc *nats.Conn) *[]byte {
 	return field[[]byte](pointerField(reflect.ValueOf(nc), "bw"), "bufs")
 }

@@ -23,6 +23,9 @@ func TestFieldsThatAreOnlyRead(t *testing.T) {
 	if writeBuffer(nc) == nil {
 		t.Error("Conn.bw.bufs is missing")
 	}
+	if !IsConnectedLocked(nc) {
+		t.Error("Conn.status is missing")
+	}
 	if all, _ := Subscriptions(nc, Wait); len(all) != 1 || all[0] != sub {
 		t.Errorf("the subscriptions are %v", all)
 	}

@@ -15,6 +15,9 @@
 //	Conn.conn
 //	  for:      the version of TLS, without the data race in TLSConnectionState
 //	  without:  Status has no version, and only the options make the extra connection demand TLS
+//	Conn.status
+//	  for:      distinguishing ForceReconnect from an error
+//	  without:  ForceReconnect closes the socket at once, and can lose the messages in it
 //	Conn.subs, Conn.subsMu
 //	  for:      finding queue groups, and handlers that hang
 //	  without:  each outage counts as a risk for queue groups; Report.HangsSince stays zero;

@@ -14,8 +14,8 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// maxSignalWait limits awaitDrainSignal. The host needs nats.go's lock for the signal, and a
-// blocked write may hold that.
+// maxSignalWait limits awaitConn and awaitDrainSignal. The host needs nats.go's lock for the
+// signal, and a blocked write may hold that.
 const maxSignalWait = 200 * time.Millisecond
 
 // Config has the settings for all transports of one nats.Conn.
@@ -31,6 +31,7 @@ type Config struct {
 type Client struct {
 	// Fixed after construction.
 	cfg            Config
+	hasConn        chan struct{} // closed by SetConn
 	hasDrainSignal chan struct{} // closed by SetDrainSignal
 	done           chan struct{} // closed by Finish
 
@@ -40,6 +41,9 @@ type Client struct {
 	nc               atomic.Pointer[nats.Conn]
 	draining, closed signal
 	confirmed        atomic.Pointer[connection.Tally] // nats.go's count at the last answered PING
+	atLoss           atomic.Pointer[connection.Tally] // from CountLossLocked; nil after a PONG
+
+	extras extraList // has its own lock
 
 	mu      sync.Mutex
 	learned liveness.Learned // round trips that the last transport has measured; guarded by mu
@@ -56,7 +60,12 @@ func (s *signal) hasFired() bool { return s.isSet() && len(*s.ch.Load()) > 0 }
 
 // NewClient returns the state for a nats.Conn that has not connected yet.
 func NewClient(cfg Config) *Client {
-	c := &Client{cfg: cfg, hasDrainSignal: make(chan struct{}), done: make(chan struct{})}
+	c := &Client{
+		cfg:            cfg,
+		hasConn:        make(chan struct{}),
+		hasDrainSignal: make(chan struct{}),
+		done:           make(chan struct{}),
+	}
 	c.beginClose = sync.OnceValue(func() time.Time {
 		return time.Now().Add(liveness.MaxCloseWait)
 	})
@@ -68,7 +77,22 @@ func NewClient(cfg Config) *Client {
 func (c *Client) program() *Client { return cmp.Or(c.cfg.Program, c) }
 
 // SetConn is called when nats.go has connected for the first time.
-func (c *Client) SetConn(nc *nats.Conn) { c.nc.Store(nc) }
+func (c *Client) SetConn(nc *nats.Conn) {
+	previous := c.nc.Swap(nc)
+	if previous == nil {
+		close(c.hasConn)
+	}
+}
+
+// awaitConn waits for SetConn. nats.go calls the host in a goroutine, so a short program can be
+// faster.
+func (c *Client) awaitConn() (isSet bool) {
+	select {
+	case <-c.hasConn:
+	case <-time.After(maxSignalWait):
+	}
+	return c.Conn() != nil
+}
 
 // Conn returns nil before SetConn.
 func (c *Client) Conn() *nats.Conn { return c.nc.Load() }
@@ -134,6 +158,23 @@ func (c *Client) goUntilDone(f func(context.Context)) {
 // closed.
 func (c *Client) UnconfirmedLocked() connection.Tally {
 	return publishedOf(&c.Conn().Statistics).Minus(*c.confirmed.Load())
+}
+
+// CountLossLocked returns UnconfirmedLocked for a lost transport. These messages stay unconfirmed
+// until the next PONG, at which the host reports them.
+func (c *Client) CountLossLocked() connection.Tally {
+	count := c.UnconfirmedLocked()
+	c.atLoss.Store(&count)
+	return count
+}
+
+// confirmAllLocked records that a server has all messages, except those of CountLossLocked.
+func (c *Client) confirmAllLocked() {
+	count := publishedOf(&c.Conn().Statistics)
+	if lost := c.atLoss.Load(); lost != nil {
+		count = count.Minus(*lost)
+	}
+	c.confirmed.Store(&count)
 }
 
 func publishedOf(stats *nats.Statistics) connection.Tally {

@@ -2,11 +2,11 @@ package transport
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"time"
 
 	"vigil/connection"
+	"vigil/guard/internal/natsprivate"
 	"vigil/internal/client/liveness"
 )
 
@@ -23,12 +23,19 @@ func (c *Conn) Close() error {
 	}
 	if !c.client.IsClosed() {
 		c.finishClose()
+		if !c.client.HasCloseSignal() && c.end.isUnread { // this may be the program's Close
+			c.host.AwaitClosedEvent()
+		}
 		return nil
 	}
 	c.runForClose(func() {
 		c.sendHeldBeforeClose()
 		c.finishClose()
 	})
+	unconfirmed := c.AwaitClose()
+	if unconfirmed.Messages > 0 {
+		c.host.AwaitClosedEvent()
+	}
 	return nil
 }
 
@@ -81,30 +88,91 @@ func (c *Conn) sendHeldBeforeClose() {
 	}
 }
 
-// linger half-closes the socket if the server is late, and may still have published messages to
-// read. It waits for a paused server, because the end of the process would close the socket.
-//
-// A server that is cut off gets an ordinary close, and EventClosed reports the messages. Its host
-// is probably gone, so a half-closed socket would outlive Close by 2 minutes.
-func (c *Conn) linger() {
-	state := c.closing()
-	now := time.Now()
-	switch {
-	case !state.IsLate(now), !c.hasUnconfirmedAtClose(): // an ordinary close loses nothing
-	case state.LooksPaused(now):
-		drain := liveness.HalfClose(c.Conn)
-		c.runForClose(func() { drain(context.Background()) })
-	case !state.TCP.Known: // the server may as well be dead
-		drain := liveness.HalfClose(c.Conn)
-		// May outlive the program's Close. Ends when the server closes the socket, or after 2
-		// minutes.
-		go drain(context.Background())
+// AwaitClose waits until the servers have read the last messages, at most until the deadline of
+// Close. It returns those that may be lost. The nats.Conn must be closed.
+func (c *Conn) AwaitClose() (unconfirmed connection.Tally) {
+	if c.hasWrittenSinceLogin() { // nats.go may never close the transport of a failed login
+		c.awaitEnd(c.client.beginClose())
+	}
+	replies := c.client.extras.awaitReplies(c.client.beginClose())
+	return c.client.UnconfirmedLocked().Plus(replies)
+}
+
+func (c *Conn) awaitEnd(deadline time.Time) {
+	select {
+	case <-c.end.finished:
+	case <-time.After(time.Until(deadline)):
 	}
 }
 
-// IsLate reports whether c is stale, or its server is so late with a PONG that Close suspects a
-// pause.
-func (c *Conn) IsLate(now time.Time) bool { return c.closing().IsLate(now) }
+// UseForReplies makes the program's Close wait for c, which belongs to an extra connection. The
+// host must close that connection after Client.Finish.
+func (c *Conn) UseForReplies() {
+	if !c.HasEnded() {
+		c.client.program().extras.add(c)
+	}
+}
+
+func (c *Conn) awaitReplies(deadline time.Time) connection.Tally {
+	c.awaitEnd(deadline)
+	if !c.client.IsClosed() { // nats.go's count needs its lock
+		return c.Unconfirmed()
+	}
+	return c.client.UnconfirmedLocked()
+}
+
+// waitBeforeReport returns true if the program ends a working transport, and the host may report
+// that as a loss. The host should then count only the messages that the server has not read.
+func (c *Conn) waitBeforeReport(loss *connection.Loss) (wait lingerWait, ok bool) {
+	now := time.Now()
+	switch {
+	case !errors.Is(loss, ErrClosedByNATS):
+		return wait, false
+	case !c.client.HasCloseSignal(): // right after Connect, this is probably Close
+		return waitOfClose(now.Add(liveness.MaxCloseWait)), true
+	case c.client.IsClosed():
+		return wait, false
+	}
+	// After an error, nats.go changes its status before it closes the transport. ForceReconnect
+	// does it afterwards.
+	return waitOfReconnect(now), natsprivate.IsConnectedLocked(c.client.Conn())
+}
+
+// linger half-closes the socket if the server may still have published messages to read, and waits
+// for it. On a closed socket, the PONG for a PING of the guard would cause a reset, which discards
+// them. nats.go must hold its lock, or be closed.
+func (c *Conn) linger(wait lingerWait) {
+	state := c.closing()
+	if !c.mayHaveUnreadMessages() || isCutOff(state, time.Now()) {
+		return
+	}
+	// With TLS or a WebSocket, a FIN may be the answer to nats.go's last data.
+	if c.IsPlain() && liveness.HasPeerClosed(c.Conn) {
+		return
+	}
+	socket, err := liveness.NewHalfClosed(c.Conn)
+	if err != nil {
+		c.lingerWithoutSocket(wait, state)
+		return
+	}
+	isRead := wait.drain(socket, state)
+	c.end.isUnread = !isRead
+	if isRead {
+		c.confirmAll()
+	}
+}
+
+// lingerWithoutSocket is for Windows, and for a socket that a dialer hides. It can only give a PONG
+// the time to arrive, and assumes that a server that is not late gets all messages.
+func (c *Conn) lingerWithoutSocket(wait lingerWait, state liveness.Closing) {
+	if !wait.isFinal || state.IsLate(time.Now()) {
+		return
+	}
+	if c.client.IsClosed() && expectsPong(state) {
+		time.Sleep(2 * state.RTT)
+	}
+	c.confirmAll()
+}
 
 func (c *Conn) closing() liveness.Closing {
 	return liveness.Closing{
@@ -115,16 +183,25 @@ func (c *Conn) closing() liveness.Closing {
 	}
 }
 
-func (c *Conn) hasUnconfirmedAtClose() bool {
-	// The messages of a blocked write are counted only when it returns.
-	isWriteUnfinished := c.end.isLeftToClose.Load() && c.out.isHolding()
-	if isWriteUnfinished {
-		return true
-	}
-	// A plain transport has its own count. That of nats.go needs its lock until this nats.Conn is
-	// closed, and an extra connection may still be open after the program's Close.
-	if c.IsPlain() || !c.client.IsClosed() {
+func (c *Conn) mayHaveUnreadMessages() bool {
+	switch {
+	case !c.hasWrittenSinceLogin():
+		return false
+	case c.client.Conn() == nil:
 		return c.Unconfirmed().Bytes > 0
 	}
 	return c.client.UnconfirmedLocked().Messages > 0
+}
+
+// confirmAll is called when the server has read all that the socket has accepted.
+func (c *Conn) confirmAll() {
+	if c.out.isHolding() || c.out.hasFailed.Load() {
+		return
+	}
+	c.out.published.confirmAll()
+	c.pings.confirmBytes(c.out.bytes.Load())
+	hasConn := c.client.awaitConn()
+	if hasConn {
+		c.client.confirmAllLocked()
+	}
 }

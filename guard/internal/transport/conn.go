@@ -35,6 +35,9 @@ type Host interface {
 	// Otherwise the nats.Conn is closed, and its counts and buffer are final. Until
 	// Client.SetCloseSignal is called, Client.IsClosed can be false in both cases.
 	OnClose(*Conn)
+	// AwaitClosedEvent waits briefly until the program has got EventClosed. It is called if
+	// messages may be lost, because the process may exit right after Close.
+	AwaitClosedEvent()
 }
 
 // Conn is a transport: one connection of nats.go to a server.
@@ -82,6 +85,7 @@ func New(host Host, client *Client, d Dialled) *Conn {
 	c.peer.path = liveness.NewPath(d.Conn, c.Activity)
 	c.pings.lastPong.PingSent = time.Now()
 	c.end.done = make(chan struct{})
+	c.end.finished = make(chan struct{})
 	c.end.mayReport = make(chan struct{})
 	c.end.allowReport = sync.OnceFunc(func() { close(c.end.mayReport) })
 	if !c.Activity.KnowsTCP() {

@@ -32,12 +32,16 @@ type endState struct {
 
 	// Fixed after construction.
 	done        chan struct{}
+	finished    chan struct{} // closed when End returns
 	mayReport   chan struct{} // closed when Read may return the loss to nats.go
 	allowReport func()        // closes mayReport; further calls do nothing
 
 	// Set before done is closed.
 	loss       *connection.Loss
 	isDraining bool // nats.go still handles the messages that have arrived
+
+	// Set before finished is closed.
+	isUnread bool // the server has not read the half-closed socket in time
 }
 
 // Done returns a channel that is closed when c has ended.
@@ -65,6 +69,7 @@ func (c *Conn) EndLoss() *connection.Loss {
 // which it became stale. Only the first call has an effect, and the others wait for it.
 func (c *Conn) End(loss *connection.Loss) {
 	c.end.once.Do(func() {
+		defer close(c.end.finished)
 		if c.HasTriedLogin() && !errors.Is(loss, ErrClosedByNATS) {
 			c.client.awaitDrainSignal()
 			c.end.isDraining = c.client.IsDraining()
@@ -79,12 +84,21 @@ func (c *Conn) End(loss *connection.Loss) {
 		}
 		c.end.loss = e.Loss
 		close(c.end.done)
+		if program := c.client.program(); !program.IsClosed() {
+			program.extras.remove(c)
+		}
 		if c.end.isDraining {
 			// Owned by the transport. Ends when nats.go has drained its subscriptions, or is
 			// closed.
 			go c.reportAfterDrain()
 		} else {
 			c.end.allowReport() // Read still waits for OnEnd, in its own call of End
+		}
+		if wait, ok := c.waitBeforeReport(e.Loss); ok {
+			c.linger(wait)
+			c.closeFully()
+			c.host.OnEnd(c, e)
+			return
 		}
 		c.host.OnEnd(c, e)
 		c.closeSocket(c.exit(e.Loss, tcp))
@@ -160,13 +174,17 @@ func (c *Conn) takeBack(exit takeback.Exit) (connection.Tally, error) {
 func (c *Conn) closeSocket(exit takeback.Exit) {
 	program := c.client.program()
 	switch {
-	case program.IsClosed():
-		c.linger()
+	case c.client.IsClosed():
+		c.linger(waitOfClose(c.client.beginClose()))
 	case exit.MayBePaused():
 		program.goUntilDone(liveness.HalfClose(c.Conn))
 	case exit.MustReset():
 		program.goUntilDone(liveness.Reset(c.Conn))
 	}
+	c.closeFully()
+}
+
+func (c *Conn) closeFully() {
 	// Close the socket first. If the program's dialer has returned a TLS connection, its Close
 	// sends an alert, and could block because the socket is full.
 	liveness.Below(c.Conn).Close()

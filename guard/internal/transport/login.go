@@ -22,10 +22,16 @@ type login struct {
 	isPlain      atomic.Bool
 	isServerFull atomic.Bool
 	isOver       atomic.Bool
+
+	bytes int64 // writer.bytes at the end
 }
 
 // HasTriedLogin reports whether the login is over. It may have failed.
 func (c *Conn) HasTriedLogin() bool { return c.login.isOver.Load() }
+
+func (c *Conn) hasWrittenSinceLogin() bool {
+	return c.HasTriedLogin() && c.out.bytes.Load() > c.login.bytes
+}
 
 // IsPlain reports whether nats.go has logged in without TLS and without a WebSocket.
 func (c *Conn) IsPlain() bool { return c.login.isPlain.Load() }
@@ -81,6 +87,8 @@ func (c *Conn) SetDeadline(t time.Time) error {
 		if sent := c.login.lastWrite; !sent.IsZero() {
 			c.peer.addPong(sent, time.Now())
 		}
+		c.login.bytes = c.out.bytes.Load()
+		c.pings.confirmBytes(c.login.bytes)
 		c.login.isOver.Store(true)
 	}
 	return c.Conn.SetDeadline(t)

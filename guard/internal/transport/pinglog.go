@@ -114,6 +114,14 @@ func (l *pingLog) markWritten(p *ping, end int64, now time.Time) {
 	}
 }
 
+// confirmBytes is called if the server has read this much, although it has answered no PING of the
+// guard.
+func (l *pingLog) confirmBytes(end int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.confirmedBytes = end
+}
+
 // abandon is called when nats.go stops waiting for the PONG. A written PING stays: the program's
 // Close ends that wait, and must still see that the server is late.
 func (l *pingLog) abandon(p *ping) {

@@ -91,6 +91,8 @@ func (p *published) confirm(before *connection.Tally) {
 	p.confirmed = *before
 }
 
+func (p *published) confirmAll() { p.confirm(&p.sent) }
+
 // unconfirmed returns the messages that the server may or may not have.
 func (p *published) unconfirmed() connection.Tally {
 	p.mu.Lock()

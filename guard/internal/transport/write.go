@@ -20,11 +20,12 @@ type writer struct {
 	// isAboveTLS is Dialled.IsTLS. The transport cannot write after a timeout then.
 	isAboveTLS bool
 
-	isBusy   atomic.Bool  // a Write is in progress
-	bytes    atomic.Int64 // that nats.go has written, including held ones
-	deadline writeDeadline
-	mode     atomicState[writeMode]
-	buffer   atomicState[bufferState]
+	isBusy    atomic.Bool  // a Write is in progress
+	hasFailed atomic.Bool  // a Write has failed, so nats.go may have dropped messages
+	bytes     atomic.Int64 // that nats.go has written, including held ones
+	deadline  writeDeadline
+	mode      atomicState[writeMode]
+	buffer    atomicState[bufferState]
 
 	sentBefore atomic.Int64 // Activity.Sent when nats.go set the deadline
 
@@ -208,6 +209,9 @@ func (c *Conn) writeChunks(b []byte) (written int, err error) {
 
 // finishWrite returns the result of Write, and ends the transport if err is an error of the socket.
 func (c *Conn) finishWrite(b []byte, written int, err error) (int, error) {
+	if err != nil {
+		c.out.hasFailed.Store(true)
+	}
 	err = c.endOnError(err)
 	if err != nil && c.HasEnded() {
 		isAccepted := c.acceptAfterEnd(b, written)

@@ -95,3 +95,14 @@ func IsReadable(nc net.Conn) bool {
 	})
 	return err == nil && n != 0
 }
+
+// HasDataBeforeFIN reports whether a half-closed socket has data that the peer has not acknowledged. If the peer's FIN
+// has arrived, the peer has then closed without that data.
+func HasDataBeforeFIN(nc net.Conn) bool {
+	var n int
+	err := control(nc, func(fd int) (err error) {
+		n, err = unix.IoctlGetInt(fd, unix.SIOCOUTQ)
+		return err
+	})
+	return err == nil && n > 1 // our FIN counts as one byte, and a peer with TLS does not wait for it
+}

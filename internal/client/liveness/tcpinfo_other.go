@@ -22,3 +22,6 @@ func IsConnected(syscall.RawConn) bool { return false }
 
 // IsReadable returns false. Only on Linux does it ask the kernel.
 func IsReadable(net.Conn) bool { return false }
+
+// HasDataBeforeFIN returns false. Only on Linux does it ask the kernel.
+func HasDataBeforeFIN(net.Conn) bool { return false }

@@ -1,0 +1,141 @@
+package guard_test
+
+import (
+	"crypto/tls"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/connection"
+	"vigil/guard"
+	"vigil/internal/client/liveness"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testsupport/testenv/rawconn"
+)
+
+// owingPong returns a guarded connection, and its server's side. That server has read the guard's first PING, and has not
+// answered it.
+func owingPong(t *testing.T, hasTLS bool, options ...nats.Option) (*nats.Conn, *record, net.Conn) {
+	var secure *tls.Config
+	if hasTLS {
+		ca := pki.New(t)
+		secure = ca.Server("127.0.0.1")
+		options = append(options, nats.Secure(ca.Client()))
+	}
+	url, paused := startPausingServer(t, secure)
+	nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, options...)
+	c := testenv.Await(t, "the login", paused)
+	t.Cleanup(func() { c.Close() })
+	testenv.MustGet[string](t)(rawconn.New(c).In.ReadString('\n'))
+	r.await(connection.EventConnected, 1)
+	return nc, r, c
+}
+
+func withAndWithoutTLS(t *testing.T, test func(t *testing.T, hasTLS bool)) {
+	t.Parallel()
+	t.Run("plain", func(t *testing.T) { test(t, false) })
+	t.Run("TLS", func(t *testing.T) { test(t, true) })
+}
+
+// expectNoReset writes more than the kernel buffers, so a reset would end the write.
+func expectNoReset(t *testing.T, c net.Conn) {
+	t.Helper()
+	socket := liveness.Below(c)
+	_, _ = socket.Read(make([]byte, 1)) // waits for the FIN, after which nats.go reads nothing
+	testenv.MustGet[int](t)(socket.Write(make([]byte, 8<<20)))
+}
+
+func TestCloseWaitsUntilTheServerHasRead(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+		mayExit := make(chan string, 2)
+		nc, r, c := owingPong(t, hasTLS, nats.ClosedHandler(func(*nats.Conn) { mayExit <- "ClosedHandler" }))
+		publish(t, nc, 1, 5)
+		go func() {
+			nc.Close()
+			mayExit <- "Close"
+		}()
+		expectPublished(t, c, 5)
+		expectNoReset(t, c)
+		if len(mayExit) > 0 {
+			t.Errorf("%s has not waited for the server", <-mayExit)
+		}
+		c.Close()
+		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 0 {
+			t.Errorf("the event counts messages that have arrived: %v", e)
+		}
+	})
+}
+
+func TestCloseCountsWhatTheServerHasNotRead(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+		nc, r, c := owingPong(t, hasTLS)
+		publish(t, nc, 1, 5)
+		go nc.Close()
+		testenv.Eventually(t, "the FIN", func() bool { return liveness.HasPeerClosed(c) })
+		liveness.Below(c).Close()
+		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
+			t.Errorf("the event does not count 5 messages: %v", e)
+		}
+	})
+}
+
+func TestIdleConnectionClosesFully(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+		nc, _, c := owingPong(t, hasTLS)
+		nc.Close()
+		if _, err := liveness.Below(c).Write(make([]byte, 8<<20)); err == nil {
+			t.Error("the socket is still open")
+		}
+	})
+}
+
+func TestForceReconnectCausesNoReset(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+		// The server accepts no second login, so nats.go must not try one.
+		nc, _, c := owingPong(t, hasTLS, nats.SetCustomDialer(new(onceDialer)))
+		publish(t, nc, 1, 5)
+		go nc.ForceReconnect()
+		expectPublished(t, c, 5)
+		expectNoReset(t, c)
+	})
+}
+
+// onceDialer makes only one connection.
+type onceDialer struct{ isUsed bool }
+
+func (d *onceDialer) Dial(network, address string) (net.Conn, error) {
+	if d.isUsed {
+		return nil, net.ErrClosed
+	}
+	d.isUsed = true
+	return net.Dial(network, address)
+}
+
+// The program may be faster than nats.go's first call of the guard.
+func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+		var config server.Options
+		var options []nats.Option
+		if hasTLS {
+			ca := pki.New(t)
+			config = server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()}
+			options = append(options, nats.Secure(ca.Client()))
+		}
+		url := natsserver.Start(t, config).ClientURL()
+		for range 10 {
+			nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, options...)
+			publish(t, nc, 1, 1)
+			began := time.Now()
+			nc.Close()
+			hasGivenUp := time.Since(began) > time.Second // only on a machine that stalls
+			if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 0 && !hasGivenUp {
+				t.Fatalf("the event counts a message that has arrived: %v", e)
+			}
+		}
+	})
+}
