@@ -257,9 +257,9 @@ func (e *InterruptedError) Error() string {
 // Unwrap returns Loss.
 func (e *InterruptedError) Unwrap() error { return e.Loss }
 
-// UnsentError is the error if messages were not confirmed when a publisher was closed. It has their number.
+// UnsentError is the error if messages were not confirmed when a client was closed. It has their number.
 type UnsentError struct {
-	Queued      Tally  // not sent
+	Queued      Tally  // not sent: still queued, or dropped
 	Unconfirmed Tally  // sent, and not confirmed: the broker may have got them
 	Client      string // the client that returned the error: "subscriber" or "publisher"
 	Err         error  // why Drain did not wait for them, such as the end of its context; nil for Close

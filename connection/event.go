@@ -189,7 +189,8 @@ type Event struct {
 
 	// Unconfirmed counts the messages that were sent on the lost connection and never confirmed: the broker may have
 	// received them, or not. Set for Lost and Resumed. If the connection was stale, the number in Resumed is final: that
-	// in Lost may be higher, and for the guard with TLS it has only bytes. For Closed it also counts messages that were not sent at all. For NoReceiver it
+	// in Lost may be higher, and for the guard with TLS it has only bytes. For Closed it counts all messages of the error of
+	// Close: also those that were not sent at all, and those of a Lost that no Resumed had followed. For NoReceiver it
 	// counts the messages without a subscriber.
 	Unconfirmed Tally
 	// TakenBack counts the messages that had never left this machine, and are queued for the new connection. They are not in

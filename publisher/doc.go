@@ -41,7 +41,8 @@
 // A broker that was paused may process old messages when it continues, so unconfirmed messages can
 // arrive after later ones.
 //
-// A request is sent once. If it is safe to send it again, use [Repeat]: it then survives the death of a server.
+// A request is sent once. Only Config.Confirmed sends it again, if the connection is lost before a confirmation and before
+// the reply. If it is safe to execute a request twice, use [Repeat]: it then survives the death of a server.
 //
 // # Events
 //

@@ -54,8 +54,8 @@ type trackedMsg struct {
 	subject string
 	header  []byte // the encoded header block
 	data    []byte
-	watch   *client.DropWatch // nil unless PublishSync waits
-	done    func(error)       // called once with the result
+	receipt *client.Receipt // nil unless PublishSync waits
+	done    func(error)     // called once with the result
 
 	sendNumber  int64     // from the latest Client.Offer of the message; 0 if it was not sent yet
 	barrier     uint64    // number of the latest barrier sent after the message, or 0

@@ -107,14 +107,15 @@ func (p *Publisher) PublishSync(ctx context.Context, subject string, data []byte
 
 // PublishMsgSync does the same as PublishSync, for a message with a reply subject or a header.
 func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
-	before, refusals := p.client.Stats(), p.client.Refusals() // to see what changes during this call
-	watch := new(client.DropWatch)
-	result, err := p.publish(ctx, m, watch)
+	refusals := p.client.Refusals() // to see what changes during this call
+	receipt := new(client.Receipt)
+	result, err := p.publish(ctx, m, receipt)
 	if err != nil {
 		return err
 	}
 	for {
 		err := p.client.Barrier(ctx) // waits for the PONG to a PING that follows the message
+		fate := p.client.FateOf(receipt)
 
 		// The broker may not allow the subject or the reply subject.
 		refused := p.client.RefusedSince(m.Subject, refusals)
@@ -125,20 +126,21 @@ func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
 			return fmt.Errorf("publisher: publish: %w", refused)
 		}
 		_, interrupted := errors.AsType[*InterruptedError](err)
-		if interrupted && p.cfg.Confirmed {
-			continue // the client sends the message again on the next connection
-		}
-		switch after := p.client.Stats(); {
-		case err == nil && watch.IsDropped():
+		switch {
+		case fate == client.Dropped:
 			return ErrDropped
-		case err == nil && (after.Unconfirmed != before.Unconfirmed || after.TakenBack != before.TakenBack):
-			// The connection was lost before Barrier was called. A message that was taken back has no watch any more.
+		case fate == client.Confirmed:
+			err = nil // an earlier PONG was enough
+		case interrupted && p.cfg.Confirmed:
+			continue // the client sends the message again on the next connection
+		case fate == client.Lost && err == nil: // the connection was lost before Barrier was called
 			err = &InterruptedError{Loss: p.client.Status().Loss}
 		}
 		if err != nil {
 			return clienterr.Doing("publisher", "publish "+m.Subject+": not confirmed", err)
 		}
-		if err = result.await(ctx); err == nil && watch.IsDropped() { // NeedReceiver has queued the message after the PING
+		err = result.await(ctx)
+		if err == nil && p.client.FateOf(receipt) == client.Dropped { // NeedReceiver has queued the message after the PING
 			return ErrDropped
 		}
 		return err
@@ -153,18 +155,18 @@ func (p *Publisher) PublishMsg(ctx context.Context, m *Msg) error {
 }
 
 // publish checks the reply subject and publishes m. The result is nil without Config.NeedReceiver.
-func (p *Publisher) publish(ctx context.Context, m *Msg, watch *client.DropWatch) (*pendingResult, error) {
+func (p *Publisher) publish(ctx context.Context, m *Msg, receipt *client.Receipt) (*pendingResult, error) {
 	if m.Reply != "" {
 		if err := checkSubject(m.Reply); err != nil {
 			return nil, err
 		}
 	}
-	return p.send(ctx, m.Subject, m.Reply, m.Header, m.Data, watch)
+	return p.send(ctx, m.Subject, m.Reply, m.Header, m.Data, receipt)
 }
 
 // send checks subject and header, encodes the header and publishes the message. The caller has checked reply. The
-// result is nil without Config.NeedReceiver. watch may be nil.
-func (p *Publisher) send(ctx context.Context, subj, reply string, header Header, data []byte, watch *client.DropWatch) (*pendingResult, error) {
+// result is nil without Config.NeedReceiver. receipt may be nil.
+func (p *Publisher) send(ctx context.Context, subj, reply string, header Header, data []byte, receipt *client.Receipt) (*pendingResult, error) {
 	if err := checkSubject(subj); err != nil {
 		return nil, err
 	}
@@ -174,7 +176,7 @@ func (p *Publisher) send(ctx context.Context, subj, reply string, header Header,
 		if p.cfg.Confirmed {
 			block = p.ids.appendBlock(block)
 		}
-		return p.enqueue(ctx, subj, reply, block, data, watch)
+		return p.enqueue(ctx, subj, reply, block, data, receipt)
 	}
 	if err := header.Check(); err != nil {
 		return nil, fmt.Errorf("publisher: publish: %w: %w", ErrBadHeader, err)
@@ -189,16 +191,16 @@ func (p *Publisher) send(ctx context.Context, subj, reply string, header Header,
 		// Remove the empty line at the end of the block. appendLine adds it again after the ID.
 		*block = p.ids.appendLine((*block)[:len(*block)-len("\r\n")])
 	}
-	return p.enqueue(ctx, subj, reply, *block, data, watch)
+	return p.enqueue(ctx, subj, reply, *block, data, receipt)
 }
 
 // enqueue passes a message to the client. With Config.NeedReceiver, the message goes through receiverCheck, unless it
 // has a reply subject already.
-func (p *Publisher) enqueue(ctx context.Context, subj, reply string, block, data []byte, watch *client.DropWatch) (*pendingResult, error) {
+func (p *Publisher) enqueue(ctx context.Context, subj, reply string, block, data []byte, receipt *client.Receipt) (*pendingResult, error) {
 	if p.receiverCheck != nil && reply == "" {
-		return p.receiverCheck.publish(ctx, subj, block, data, watch)
+		return p.receiverCheck.publish(ctx, subj, block, data, receipt)
 	}
-	return nil, p.client.PublishWatched(ctx, subj, reply, block, data, watch)
+	return nil, p.client.PublishWatched(ctx, subj, reply, block, data, receipt)
 }
 
 func checkSubject(s string) error {
@@ -240,8 +242,8 @@ func (p *Publisher) Events(ctx context.Context) iter.Seq[Event] { return p.clien
 func (p *Publisher) Done() <-chan struct{} { return p.client.Done() }
 
 // Drain waits until the broker has processed everything published, and then closes the Publisher. If ctx ends first,
-// Drain closes the Publisher at once and returns an *UnsentError with the number of messages left. For a Publisher
-// from [From], it is the same as the subscriber's Drain.
+// Drain closes the Publisher at once and returns an *UnsentError with the number of messages left. It counts them as
+// Close does. For a Publisher from [From], it is the same as the subscriber's Drain.
 func (p *Publisher) Drain(ctx context.Context) error {
 	if p.subscriber != nil {
 		return p.subscriber.Drain(ctx)
@@ -253,6 +255,7 @@ func (p *Publisher) Drain(ctx context.Context) error {
 	if p.receiverCheck != nil && err == nil {
 		err = p.receiverCheck.awaitResults(ctx)
 	}
+	p.client.SendLast(ctx) // other goroutines may have published meanwhile
 	closeErr := p.close(ctx)
 	if left, ok := errors.AsType[*UnsentError](closeErr); ok {
 		left.Err = err
@@ -261,23 +264,19 @@ func (p *Publisher) Drain(ctx context.Context) error {
 }
 
 // Close waits until the broker has processed everything published, but not longer than Config.CloseTimeout, and then
-// closes the Publisher. Without a connection it waits only for a paused broker. It returns an *UnsentError if messages are left. A
-// second Close returns nil. For a Publisher from [From], it is the same as the subscriber's Close.
+// closes the Publisher. Without a connection it waits only for a paused broker. For a Publisher from [From], it is the
+// same as the subscriber's Close.
+//
+// Close returns an *UnsentError if messages are left. That includes messages that were lost or dropped during the call, or
+// in the outage in which it was made. The events and Stats have those of earlier outages. A second Close returns nil.
 func (p *Publisher) Close() error {
 	if p.subscriber != nil {
 		return p.subscriber.Close()
 	}
-	s := p.client.Status()
-	unfinished := s.Queued.Messages > 0 || s.Unconfirmed.Messages > 0 || p.receiverCheck != nil
-	connected := s.State == StateConnected || s.State == StateSuspect
 	began := time.Now()
-	if p.cfg.CloseTimeout >= 0 && unfinished && connected {
-		ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(p.cfg.CloseTimeout, DefaultCloseTimeout))
-		defer cancel()
-		_ = p.client.Barrier(ctx) // no error is lost: p.close returns the number of messages left
-		if p.receiverCheck != nil {
-			_ = p.receiverCheck.awaitResults(ctx)
-		}
+	p.client.BeginEnd()
+	if p.cfg.CloseTimeout >= 0 {
+		p.sendLast(cmp.Or(p.cfg.CloseTimeout, DefaultCloseTimeout))
 	}
 	if p.cfg.CloseTimeout == 0 {
 		p.client.AwaitPaused(context.Background(), began)
@@ -285,6 +284,17 @@ func (p *Publisher) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
 	return p.close(ctx)
+}
+
+// sendLast waits for the results of the published messages. It needs no error: close counts the messages that are left.
+func (p *Publisher) sendLast(timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	if p.receiverCheck != nil && p.client.Connected() { // it may have to send messages again
+		_ = p.client.Barrier(ctx)
+		_ = p.receiverCheck.awaitResults(ctx)
+	}
+	p.client.SendLast(ctx)
 }
 
 // eventTimeout limits how long Close waits for OnEvent.

@@ -91,12 +91,12 @@ func (r *pendingResult) await(ctx context.Context) error {
 }
 
 // publish sends a message and keeps a copy in the tracker. If the tracker is full, it waits for space until ctx ends.
-func (c *receiverCheck) publish(ctx context.Context, subject string, header, data []byte, watch *client.DropWatch) (*pendingResult, error) {
+func (c *receiverCheck) publish(ctx context.Context, subject string, header, data []byte, receipt *client.Receipt) (*pendingResult, error) {
 	// Keep only a copy. If subject itself were kept, every caller of Publish would have to allocate it on the heap,
 	// even without NeedReceiver.
 	subj := strings.Clone(subject)
 	result := &pendingResult{subj, make(chan error, 1)}
-	m := &trackedMsg{subject: subj, header: bytes.Clone(header), data: bytes.Clone(data), watch: watch, done: func(err error) { result.outcome <- err }}
+	m := &trackedMsg{subject: subj, header: bytes.Clone(header), data: bytes.Clone(data), receipt: receipt, done: func(err error) { result.outcome <- err }}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.started {
@@ -153,7 +153,7 @@ func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		number, space, err := c.p.client.Offer(m.subject, reply, m.header, m.data, m.watch)
+		number, space, err := c.p.client.Offer(m.subject, reply, m.header, m.data, m.receipt)
 		if err != nil {
 			return err
 		}

@@ -34,13 +34,14 @@ const (
 func (p *Publisher) Replies(ctx context.Context, m *Msg) iter.Seq2[*Msg, error] {
 	return func(yield func(*Msg, error) bool) {
 		q := newReplyQueue()
-		reply, err := p.register(openRequest{subject: m.Subject, replies: q})
+		receipt := requestReceipt(ctx)
+		reply, err := p.register(openRequest{subject: m.Subject, receipt: receipt, replies: q})
 		if err != nil {
 			yield(nil, err)
 			return
 		}
 		defer p.requests.remove(reply)
-		if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, nil); err != nil {
+		if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, receipt); err != nil {
 			yield(nil, err)
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 
+	"vigil/internal/client"
 	"vigil/internal/wire"
 )
 
@@ -30,8 +31,9 @@ type openRequests struct {
 
 // openRequest is a request that waits for its reply.
 type openRequest struct {
-	subject string        // of the request
-	reply   string        // the reply subject
+	subject string // of the request
+	reply   string // the reply subject
+	receipt *client.Receipt
 	result  chan<- answer // gets the first reply; nil for Replies
 	replies *replyQueue   // gets all replies; nil except for Replies
 }
@@ -56,12 +58,13 @@ func (p *Publisher) Request(ctx context.Context, subject string, data []byte) (*
 // RequestMsg does the same as Request, for a message with a header. It does not use m.Reply.
 func (p *Publisher) RequestMsg(ctx context.Context, m *Msg) (*Msg, error) {
 	got := make(chan answer, 1)
-	reply, err := p.register(openRequest{subject: m.Subject, result: got})
+	receipt := requestReceipt(ctx)
+	reply, err := p.register(openRequest{subject: m.Subject, receipt: receipt, result: got})
 	if err != nil {
 		return nil, err
 	}
 	defer p.requests.remove(reply)
-	if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, nil); err != nil {
+	if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, receipt); err != nil {
 		return nil, err
 	}
 	select {
@@ -74,6 +77,12 @@ func (p *Publisher) RequestMsg(ctx context.Context, m *Msg) (*Msg, error) {
 	}
 }
 
+// requestReceipt returns the receipt for a request whose caller waits until ctx ends.
+func requestReceipt(ctx context.Context) *client.Receipt {
+	deadline, _ := ctx.Deadline()
+	return &client.Receipt{IsRequest: true, Deadline: deadline}
+}
+
 // register adds a request and returns its reply subject. The first call subscribes to the replies.
 func (p *Publisher) register(req openRequest) (reply string, err error) {
 	r := &p.requests
@@ -81,7 +90,7 @@ func (p *Publisher) register(req openRequest) (reply string, err error) {
 	defer r.mu.Unlock()
 	if r.prefix == "" {
 		prefix := p.cfg.InboxPrefix + "." + rand.Text() + "."
-		if _, err := p.client.SubscribeOr(prefix+"*", "", r.receive, r.onLimit); err != nil {
+		if _, err := p.client.SubscribeOr(prefix+"*", "", p.receiveReply, r.onLimit); err != nil {
 			return "", err
 		}
 		r.prefix, r.byToken = prefix, make(map[string]openRequest)
@@ -160,8 +169,9 @@ func (r *openRequests) remove(reply string) {
 	delete(r.byToken, reply[len(r.prefix):])
 }
 
-// receive is called by the connection's reader for each reply. It ignores replies to requests that have ended.
-func (r *openRequests) receive(op *wire.Op) {
+// receiveReply is called by the connection's reader for each reply. It ignores replies to requests that have ended.
+func (p *Publisher) receiveReply(op *wire.Op) {
+	r := &p.requests
 	token := op.Subject[bytes.LastIndexByte(op.Subject, '.')+1:]
 	r.mu.Lock()
 	req := r.byToken[string(token)] // the zero openRequest if the request has ended
@@ -169,6 +179,9 @@ func (r *openRequests) receive(op *wire.Op) {
 		delete(r.byToken, string(token))
 	}
 	r.mu.Unlock()
+	if req.receipt != nil {
+		p.client.RecordAnswer(req.receipt)
+	}
 	switch {
 	case req.result != nil:
 		req.result <- answerOf(op, req.reply) // does not block: each request gets one answer, and the channel has a buffer

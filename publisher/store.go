@@ -69,7 +69,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		}
 		withID.Header.Set(idHeader, p.ids.text())
 	}
-	call := storeCall{p: p, msg: withID, answers: newReplyQueue(), timeout: storeTimeout}
+	call := storeCall{p: p, msg: withID, receipt: requestReceipt(ctx), answers: newReplyQueue(), timeout: storeTimeout}
 	defer call.end()
 	var last error              // why JetStream was not available
 	noStreamSince := time.Now() // since then, the broker has reported only "no responders"
@@ -187,6 +187,7 @@ func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeou
 type storeCall struct {
 	p         *Publisher
 	msg       *Msg
+	receipt   *client.Receipt
 	reply     string // empty before the first attempt
 	answers   *replyQueue
 	timeout   time.Duration // of the next attempt
@@ -225,11 +226,11 @@ func (c *storeCall) try(ctx context.Context) (s Stored, err error) {
 func (c *storeCall) request(ctx context.Context) (a answer, err error) {
 	p, m := c.p, c.msg
 	if c.reply == "" {
-		if c.reply, err = p.register(openRequest{subject: m.Subject, replies: c.answers}); err != nil {
+		if c.reply, err = p.register(openRequest{subject: m.Subject, receipt: c.receipt, replies: c.answers}); err != nil {
 			return a, err
 		}
 	}
-	if _, err := p.send(ctx, m.Subject, c.reply, m.Header, m.Data, nil); err != nil {
+	if _, err := p.send(ctx, m.Subject, c.reply, m.Header, m.Data, c.receipt); err != nil {
 		return a, err
 	}
 	attempt, cancel := p.client.WithAnswerTimeout(ctx, c.timeout)

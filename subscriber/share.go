@@ -1,13 +1,10 @@
 package subscriber
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"vigil/internal/client"
-	"vigil/internal/client/liveness"
 )
 
 // sharer is embedded in Subscriber under this name, so that the field is not exported.
@@ -51,36 +48,4 @@ func (s *Subscriber) passRefused(e *PermissionError, connNumber int64) {
 	if onRefused != nil {
 		onRefused(e, connNumber)
 	}
-}
-
-// confirmTimeout limits how long Close waits until the broker has confirmed the publisher's messages. It is the same as
-// publisher.DefaultCloseTimeout.
-const confirmTimeout = time.Second
-
-// lateWait is the part of confirmTimeout that shows whether the broker's PONG is late. That needs a round trip and 200 ms.
-const lateWait = confirmTimeout / 2
-
-// awaitPaused waits for a paused broker that has unconfirmed messages. It returns how long Close may still wait for a
-// confirmation.
-func (s *Subscriber) awaitPaused() time.Duration {
-	began := time.Now()
-	if status := s.client.Status(); status.Queued.Messages+status.Unconfirmed.Messages > 0 && s.client.Connected() {
-		brief, cancel := context.WithTimeout(context.Background(), lateWait)
-		defer cancel()
-		_ = s.client.Barrier(brief) // closeShared reports the messages that are left
-	}
-	s.client.AwaitPaused(context.Background(), began)
-	waited := time.Since(began)
-	rest := confirmTimeout - min(waited, lateWait)
-	return min(rest, max(0, liveness.MaxCloseWait-waited))
-}
-
-// closeShared closes a client that also has a publisher. It returns an *UnsentError if messages are left.
-func (s *Subscriber) closeShared(ctx context.Context, confirmWait time.Duration) error {
-	if status := s.client.Status(); s.client.Connected() && status.Queued.Messages+status.Unconfirmed.Messages > 0 {
-		brief, cancel := context.WithTimeout(ctx, confirmWait)
-		defer cancel()
-		_ = s.client.Barrier(brief) // no error is lost: CloseWithin returns the number of messages left
-	}
-	return s.client.CloseWithin(ctx)
 }

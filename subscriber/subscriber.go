@@ -3,7 +3,6 @@ package subscriber
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -272,38 +271,6 @@ func (s *Subscriber) Report() connection.Report {
 	return r
 }
 
-// Drain closes the Subscriber without losing a message: it waits until everything that the broker had sent has
-// arrived and was handled. If ctx ends first, it closes at once and returns an *UnhandledError with the number of
-// messages left. Do not call it from a handler.
-//
-// After publisher.From, Drain then waits until the broker has confirmed all published messages. It also returns an
-// error if messages are left, or if the broker has refused some.
-func (s *Subscriber) Drain(ctx context.Context) error {
-	subs := s.allSubs()
-	for _, sub := range subs {
-		_ = s.client.SendUnsub(sub.sid) // awaitArrival returns the error if the client is closed
-	}
-	err := s.client.AwaitArrival(ctx)
-	unhandled := 0
-	for _, sub := range subs {
-		unhandled += sub.finish(ctx)
-	}
-	if err == nil {
-		err = s.client.Settle(ctx) // replies that the handlers have sent
-	}
-	if unhandled > 0 {
-		err = &UnhandledError{Messages: unhandled, Err: ctx.Err()}
-	}
-	closeErr := s.close(ctx, confirmTimeout)
-	if s.hasPublisher() {
-		if unsent, ok := errors.AsType[*connection.UnsentError](closeErr); ok {
-			err = errors.Join(err, unsent)
-		}
-		return cmp.Or(err, s.client.Refused(), closeErr)
-	}
-	return cmp.Or(err, closeErr)
-}
-
 // handleRefused is called when the broker has refused a message or a subscription. The loops over a refused
 // subscription get the error. connNumber is the number of the connection, as ConnectionStats.Connections counts.
 func (s *Subscriber) handleRefused(e *PermissionError, connNumber int64) {
@@ -341,85 +308,4 @@ func (s *Subscriber) handleClientEnd(why error) {
 	for _, sub := range s.allSubs() {
 		sub.end(why)
 	}
-}
-
-// Close closes the connection and ends every loop with ErrClosed. Queued messages are dropped, and an *UnhandledError
-// has their number. Use Drain to handle them first. Close may be called from a handler. It does not wait for handlers
-// that are running. It waits for OnEvent for at most 1 s. A second Close returns nil.
-//
-// After publisher.From, Close first waits until the broker has confirmed all published messages: up to 1 s, or 5 s if
-// the broker looks paused. If some are left, the error wraps a *publisher.UnsentError.
-func (s *Subscriber) Close() error {
-	var confirmWait time.Duration
-	if s.hasPublisher() {
-		confirmWait = s.awaitPaused()
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), confirmWait+eventTimeout)
-	defer cancel()
-	return s.close(ctx, confirmWait)
-}
-
-// eventTimeout limits how long Close waits for OnEvent.
-const eventTimeout = time.Second
-
-// close is like Close, but waits for OnEvent until ctx ends. confirmWait limits the wait for a publisher's messages.
-func (s *Subscriber) close(ctx context.Context, confirmWait time.Duration) error {
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
-	s.cancel() // ends a pause of the reader, and the goroutines of channels
-	for _, sub := range s.allSubs() {
-		sub.dropReporter.stop()
-	}
-	err := s.closeClient(ctx, confirmWait)
-	s.feeders.Wait()
-	unhandled, running := 0, false
-	for _, sub := range s.allSubs() {
-		if waiting := sub.queue.close(false, ErrClosed); sub.replay == nil || !sub.replay.opts.isDurable {
-			unhandled += waiting // messages of a durable consumer stay in the stream
-		}
-		_, _, busy := sub.queue.size()
-		running = running || busy > 0 && sub.handler != nil
-		if sub.queue.isFinished() {
-			s.remove(sub)
-		}
-	}
-	if !running { // a running handler may have called Close: to wait for it would be a deadlock
-		s.handlers.Wait()
-	}
-	switch {
-	case unhandled == 0:
-		return err
-	case err != nil && s.hasPublisher():
-		return errors.Join(&UnhandledError{Messages: unhandled}, err)
-	}
-	return &UnhandledError{Messages: unhandled}
-}
-
-// ackTimeout limits how long Close waits until the broker has the last acks, and the requests to delete consumers.
-const ackTimeout = 250 * time.Millisecond
-
-// closeClient closes the client after the last acks and requests of subscriptions with Replay were sent. If these are
-// lost, it returns no *UnsentError: that is for messages of the user.
-func (s *Subscriber) closeClient(ctx context.Context, confirmWait time.Duration) error {
-	s.replays.Wait()
-	if s.hasPublisher() {
-		return s.closeShared(ctx, confirmWait)
-	}
-	s.mu.Lock()
-	hasReplay := s.connSignal != nil
-	s.mu.Unlock()
-	if !hasReplay {
-		return s.client.CloseWithin(ctx)
-	}
-	if s.client.Status().State == StateConnected {
-		brief, cancel := context.WithTimeout(ctx, ackTimeout)
-		defer cancel()
-		_ = s.client.Barrier(brief)
-	}
-	err := s.client.CloseWithin(ctx)
-	if _, unsent := errors.AsType[*connection.UnsentError](err); unsent {
-		return nil
-	}
-	return err
 }

@@ -102,7 +102,7 @@ func connect(ctx context.Context, servers string, cfg Config) (*Client, error) {
 		cl.eventLoop.wait(eventCtx)
 		return nil, err
 	}
-	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()})
+	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()}, origin{})
 	// Owned by the Client. Ends when Close cancels cl.ctx; Close waits for it.
 	go cl.supervise(c)
 	return cl, nil
@@ -138,7 +138,8 @@ func (cl *Client) connectInBackground() {
 		cl.finishClosing()
 		return
 	}
-	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()})
+	e := connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()}
+	cl.attach(c, e, origin{effort: s.effort, since: cl.base})
 	cl.supervise(c)
 }
 
@@ -161,8 +162,8 @@ func (cl *Client) newSearch(ctx context.Context, r search.Request, old *conn) *s
 }
 
 // Close closes the connection, waits until all goroutines have ended, and emits EventClosed as the last event. If
-// messages that Publish accepted were not sent or not confirmed, it returns an *UnsentError. To avoid that, call Flush
-// first. The first Close returns that error even if Config.Context or GiveUpAfter has closed the client before. Later
+// messages that Publish accepted were not sent or not confirmed, it returns an *UnsentError. To avoid that, call
+// SendLast first. The first Close returns that error even if Config.Context or GiveUpAfter has closed the client before. Later
 // calls wait until the client is closed, and return nil.
 //
 // Close waits until OnEvent has returned from the last event, but for a second at most: OnEvent may need a lock that
@@ -200,21 +201,23 @@ func (cl *Client) CloseWithin(ctx context.Context) error {
 func (cl *Client) Finished() int64 {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	unfinished := cl.unfinished()
-	return cl.counters.outMessages - unfinished.Queued.Messages - unfinished.Unconfirmed.Messages
+	return cl.countFinished(cl.unfinished())
 }
 
-// unfinished returns the messages that are not sent or not confirmed. While the client is closing, the result stays as
-// it was when closing began. mu is held.
-func (cl *Client) unfinished() connection.UnsentError {
+// HasRepliesLeft reports whether Close would count, or has counted, a message from Reply. Call BeginEnd first.
+func (cl *Client) HasRepliesLeft() bool {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.lastReply > cl.countFinished(cl.left())
+}
+
+// countFinished returns the number of published messages without those in rest. While the client is closing, the result
+// stays as it was when closing began. mu is held.
+func (cl *Client) countFinished(rest connection.UnsentError) int64 {
 	if cl.closing {
-		return cl.unsent
+		rest = cl.unsent
 	}
-	unsent := connection.UnsentError{Queued: cl.out.tally}
-	if cl.own != nil && cl.own.stale.Load() == nil { // if it is stale, EventLost has reported its messages
-		unsent.Unconfirmed = cl.own.tracker.unconfirmed()
-	}
-	return unsent
+	return cl.counters.outMessages - rest.Queued.Messages - rest.Unconfirmed.Messages
 }
 
 // startClosing begins to close the client. why is the reason, nil for Close.
@@ -224,7 +227,9 @@ func (cl *Client) startClosing(why error) {
 	if cl.closing {
 		return
 	}
-	cl.unsent = cl.unfinished()
+	cl.ledger.beginEnd(cl.established())
+	cl.unsent = cl.left()
+	cl.isSealed = true
 	cl.closing, cl.reason = true, why
 	cl.cancel()
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -67,20 +68,20 @@ type outbound struct {
 	wake        chan struct{}     // has a value when the idle writer must check the queues
 	current     *chunk            // the chunk being written
 	unconfirmed unconfirmedChunks // the messages that the server has not confirmed
-	replies     outQueue          // messages that only this connection sends: see Reply
-	leaving     *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
-	isOwn       atomic.Bool       // the connection has come into use
-	leftAt      time.Time         // when leaving was set
-	isPaused    bool              // send no messages for now: see prepareGroups
-	isDelayed   bool              // the same, for a fixed time after a reconnect: see firstDelay
+	receipts    sentReceipts
+	replies     outQueue         // messages that only this connection sends: see Reply
+	leaving     *connection.Loss // if set, send no more messages, and close with this loss when all are confirmed
+	isOwn       atomic.Bool      // the connection has come into use
+	leftAt      time.Time        // when leaving was set
+	isPaused    bool             // send no messages for now: see prepareGroups
 
 	exit takeback.Exit // set before conn.closed is closed
 
 	// Owned by the writer. The supervisor reads them after the writer has ended.
-	log          *takeback.Log // the messages that may still be in the kernel; may be nil
-	front        []byte        // control operations, which are written before the current chunk
-	written      int           // how many bytes of current were written; set when a write fails
-	collectTimer *time.Timer   // fires after collectTime
+	log     *takeback.Log // the messages that may still be in the kernel; may be nil
+	front   []byte        // control operations, which are written before the current chunk
+	written int           // how many bytes of current were written; set when a write fails
+	timer   *time.Timer   // for collectTime and the sendDelay
 }
 
 // writerState describes what the writer does at the moment.
@@ -156,7 +157,7 @@ func (c *conn) deafFrom() time.Time {
 
 // close closes the connection. Only the first call counts, and its loss is the reason. A Read or Write in progress
 // returns an error.
-func (c *conn) close(loss *connection.Loss) { c.end(loss, false) }
+func (c *conn) close(loss *connection.Loss) { c.end(loss, func() {}) }
 
 // abandon closes the own line. If its server is only paused, it can still read the unconfirmed messages later. That
 // must not happen if the client or the program sends them again.
@@ -164,10 +165,54 @@ func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Lock()
 	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && c.core.cfg.KeepUnconfirmed == 0
 	c.core.mu.Unlock()
-	c.end(loss, hasOnlyCopy)
+	c.end(loss, func() {
+		if hasOnlyCopy && c.out.exit.MayBePaused() {
+			c.core.goUntilClosed(liveness.HalfClose(c.nc))
+		}
+	})
 }
 
-func (c *conn) end(loss *connection.Loss, mayHalfClose bool) {
+// finish closes a connection because the client is closing. A working one that still expects an answer is only
+// half-closed. On a closed socket, a PONG would cause a reset, which discards the messages that the server has not read.
+func (c *conn) finish() {
+	c.core.mu.Lock()
+	limit := lingerTime(c.describeClosing(), c.tracker.unconfirmed())
+	c.core.mu.Unlock()
+	c.end(&connection.Loss{Cause: connection.CauseUser, Err: connection.ErrClosed}, func() {
+		if limit == 0 {
+			return
+		}
+		drain := liveness.HalfClose(c.nc)
+		// May outlive Close, which has done its waiting. Ends when the server closes the socket, or after limit.
+		go func() {
+			ctx, cancel := context.WithTimeout(context.Background(), limit)
+			defer cancel()
+			drain(ctx)
+		}()
+	})
+}
+
+// lingerTime returns how long a connection may stay half-closed after Close.
+func lingerTime(state liveness.Closing, unconfirmed connection.Tally) time.Duration {
+	const lastPong = 200 * time.Millisecond // only the reason in the server's log depends on it
+	switch {
+	case state.Stale != nil:
+		return 0
+	case unconfirmed.Messages > 0:
+		return liveness.MaxCloseWait
+	case !state.Asked.IsZero():
+		return state.RTT + lastPong
+	}
+	return 0
+}
+
+// describeClosing returns the facts for the end of the client. mu is held.
+func (c *conn) describeClosing() liveness.Closing {
+	return liveness.Closing{Stale: c.stale.Load(), Asked: c.tracker.oldestPingAt(), RTT: c.tracker.path.MinRTT, TCP: c.TCP()}
+}
+
+// end closes the connection, unless it is closed. If the socket needs no reset, linger may half-close it first.
+func (c *conn) end(loss *connection.Loss, linger func()) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
@@ -177,11 +222,10 @@ func (c *conn) end(loss *connection.Loss, mayHalfClose bool) {
 		}
 		close(c.closed)
 		signal(c.core.wake) // it may be the spare line
-		switch {
-		case c.out.exit.MustReset():
+		if c.out.exit.MustReset() {
 			c.core.goUntilClosed(liveness.Reset(c.nc))
-		case mayHalfClose && c.out.exit.MayBePaused():
-			c.core.goUntilClosed(liveness.HalfClose(c.nc))
+		} else {
+			linger()
 		}
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
 		// block because the socket is full. Errors do not matter here.

@@ -24,9 +24,15 @@ type serverSearch struct {
 	interrupted atomic.Pointer[connection.Loss] // of the first attempt that the end of the search has interrupted
 
 	// Owned by the goroutine that calls find.
-	attempts int                     // number of attempts that began while there was no connection
+	effort
 	reported int                     // number of the last attempt with an EventRetrying
 	lastErrs connection.ConnectError // why the last attempt at each server failed
+}
+
+// effort describes how hard it was to find a server.
+type effort struct {
+	attempts   int // those that began while there was no connection
+	shortLived int // as search.Request.ShortLived
 }
 
 // newSearch prepares a search. It calls beforeAttempt with mu held.
@@ -41,7 +47,7 @@ func (d *dialer) newSearch(ctx context.Context, r search.Request, old *conn, bef
 	if r.Reason == search.ForDoubt || old != nil && old.stale.Load() != nil {
 		d.dns.Hurry()
 	}
-	s := &serverSearch{dialer: d, old: old, once: r.Once}
+	s := &serverSearch{dialer: d, old: old, once: r.Once, effort: effort{shortLived: r.ShortLived}}
 	host := s.host(d.servers.targets)
 	host.Failed = s.recordFailure
 	host.Planned = func(t search.Target, wait time.Duration) {

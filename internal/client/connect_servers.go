@@ -140,6 +140,9 @@ func (l *serverList) len() int {
 	return n
 }
 
+// hasSeveral reports whether the user has given more than one address, or a server has announced that many.
+func (l *serverList) hasSeveral() bool { return len(l.entries) > 1 || len(l.announced) > 1 }
+
 // discover adds the servers that the server in use announces in INFO. Their order is random, so that clients that
 // discover them at the same time do not all connect to the same one. Invalid addresses are ignored, and so are those
 // beyond maxServers. Discovered servers that are no longer announced are removed, except the one in use. An empty

@@ -186,7 +186,7 @@ func connectTrusting(t *testing.T, r *rig, url string, ca *pki.Authority, cfg Co
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()})
+	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()}, origin{})
 	go cl.supervise(c)
 	return cl
 }

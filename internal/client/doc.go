@@ -77,6 +77,10 @@
 //	send                   the sender: what a PONG and a loss mean for published messages
 //	send_publish           Publish: queues a message, or waits for space
 //	send_flush             Flush, and the other waits for published messages
+//	send_end               the last messages before Close, and the count of those that are left
+//	send_ledger *          counts the messages that were lost or dropped
+//	send_receipt *         follows a single message, for PublishSync and requests
+//	send_chunk *           the messages of one write
 //	send_queue *           the messages to send, and which of them the next connection gets
 //	send_delay *           how long a new connection waits before its first message
 //	send_control           SUB, UNSUB, PING and PONG, which are sent before waiting messages
@@ -143,7 +147,7 @@
 //
 // When a connection has ended, each message is in one of three states:
 //
-//   - confirmed: a PONG came after it.
+//   - confirmed: a PONG came after it, or the reply to it or to a later request.
 //   - unconfirmed: it was written to the socket, and no PONG came. The server may have it. It is reported, and sent
 //     again only with Config.Resend.
 //   - queued: it was not written completely, or package takeback has found it in our kernel. So the server cannot have

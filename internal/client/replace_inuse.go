@@ -11,8 +11,8 @@ import (
 
 // attach brings a connection into use, emits the event, and starts its watcher. From now on the writer sends the queued
 // messages and all new ones.
-func (cl *Client) attach(c *conn, e connection.Event) {
-	subs, messages, number := cl.putIntoUse(c, e)
+func (cl *Client) attach(c *conn, e connection.Event, from origin) {
+	subs, messages, number := cl.putIntoUse(c, e, from)
 	callRefused(subs, number)
 	for _, e := range messages {
 		cl.cfg.OnRefused(e, number)
@@ -21,7 +21,7 @@ func (cl *Client) attach(c *conn, e connection.Event) {
 
 // putIntoUse does the work of attach, except the callbacks. It returns the subscriptions and messages whose control
 // lines are too long for the server, and the number of the connection.
-func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, messages []*connection.PermissionError, number int64) {
+func (cl *Client) putIntoUse(c *conn, e connection.Event, from origin) (subs []refusedSub, messages []*connection.PermissionError, number int64) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.dialer.applyInfo(c, c.info)
@@ -33,8 +33,8 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, me
 	for _, s := range subs {
 		c.in.notAllowed = append(c.in.notAllowed, s.err)
 	}
-	cl.out.clearWaiting()
-	cl.own, cl.next, cl.unconfirmedNow = c, nil, connection.Tally{}
+	cl.delayMessages(from, c, time.Now())
+	cl.own, cl.next = c, nil
 	c.out.isOwn.Store(true)
 	cl.replyLine.Store(nil)
 	c.wakeWriter() // for queued messages
@@ -56,6 +56,47 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, me
 	// Owned by the connection. Ended by close; the supervisor waits for it with wg.
 	c.wg.Go(watcher{c, cl}.run)
 	return subs, messages, cl.counters.connections.Load()
+}
+
+// origin describes how the client has come to a new connection.
+type origin struct {
+	effort
+	old       *conn     // nil for the first connection
+	since     time.Time // when old was lost, or Connect was called
+	wasSilent bool      // old became stale
+	hasLeft   bool      // the server of old still worked when the new one had answered
+}
+
+// delayMessages decides when next sends its first message. mu is held.
+func (cl *Client) delayMessages(from origin, next *conn, now time.Time) {
+	length := cl.describeAbsence(from, next, now).subscribersWait()
+	if length > 0 && !cl.out.needsSubscribers() {
+		length = 0
+	}
+	hasLeftGroups := from.old != nil && from.old.info.Cluster != "" && cl.subs.inGroups > 0
+	if cl.cfg.NoEcho && hasLeftGroups {
+		// The PONG for the UNSUB speaks only for the old server. The new one would still send it the client's own
+		// messages, and they would come back, or get lost.
+		length = max(length, liveness.SubscriptionSpread)
+	}
+	cl.delay.begin(now, length) // the writer ends it
+	cl.delay.endBefore(now, cl.out.firstDeadline(now, cl.cfg.AwayAge))
+}
+
+// describeAbsence collects the facts for the wait for subscribers. mu is held.
+func (cl *Client) describeAbsence(from origin, next *conn, now time.Time) absence {
+	old := cmp.Or(from.old, next)
+	// A container often returns with its old name and a new IP address.
+	isSamePlace := next.server.address == old.server.address || next.login.address == old.login.address
+	isNewProcess := next.login.serverID.ID != old.login.serverID.ID
+	// A single server may have the name of a cluster, too, as in the official image of nats-server.
+	hasPeers := next.info.Cluster != "" && cl.dialer.servers.hasSeveral()
+	return absence{
+		length:           now.Sub(from.since),
+		shortLived:       from.shortLived,
+		wasServerAway:    isNewProcess || from.wasSilent || from.attempts > 1,
+		knowsOtherServer: hasPeers || !isSamePlace || from.hasLeft,
+	}
 }
 
 // takeOutOfUse takes a stale connection out of use, but leaves it open. From now on, published messages are queued. It
@@ -92,7 +133,7 @@ func (cl *Client) revive(c *conn, loss *connection.Loss, tries int, o liveness.O
 }
 
 // resume brings the next connection into use after the old one has ended.
-func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, tries int, o liveness.Outage) {
+func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, tried effort, o liveness.Outage) {
 	if old.spare != nil && loss.Cause.Stale() && !o.HasLeft {
 		loss = new(*loss) // a copy: other goroutines may read the original
 		loss.Answering = old.spare.server.String()
@@ -100,15 +141,12 @@ func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, trie
 	e := connection.Event{
 		Kind: connection.EventResumed, At: next.login.confirmedAt, Server: next.server.String(), Loss: loss,
 		Unconfirmed: old.unconfirmed, TakenBack: old.takenBack, TakeBackErr: old.takeBackErr,
-		PeerHeard: next.peerHeard(), Attempt: tries,
+		PeerHeard: next.peerHeard(), Attempt: tried.attempts,
 	}
 	cl.mu.Lock()
 	cl.describe(o, old.conn, next, &e)
-	if delay := cl.firstDelay(old.conn, next); delay > 0 {
-		next.delayPublishing(delay)
-	}
 	cl.mu.Unlock()
-	cl.attach(next, e)
+	cl.attach(next, e, origin{effort: tried, old: old.conn, since: loss.At, wasSilent: loss.Cause.Stale(), hasLeft: o.HasLeft})
 }
 
 // describe sets the deaf window and the risks of an EventResumed, for a change from old to next. mu is held.
@@ -161,15 +199,4 @@ func (cl *Client) leave(c *conn, loss *connection.Loss, lastSID int64) bool {
 	c.enqueue(cl.subs.appendUnsubs)
 	c.requestPing()
 	return true
-}
-
-// delayPublishing delays the first messages on c. PINGs, PONGs and SUBs are sent as usual. mu is held.
-func (c *conn) delayPublishing(delay time.Duration) {
-	c.out.isDelayed = true
-	time.AfterFunc(delay, func() {
-		c.core.mu.Lock()
-		defer c.core.mu.Unlock()
-		c.out.isDelayed = false
-		c.wakeWriter()
-	})
 }

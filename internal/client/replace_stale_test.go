@@ -269,7 +269,7 @@ func TestFlushAndCloseWhileStale(t *testing.T) {
 		}
 		r.publish("y")
 		left, ok := errors.AsType[*connection.UnsentError](r.client.Close())
-		if !ok || left.Unconfirmed.Messages != 0 || left.Queued.Messages != 1 {
+		if !ok || left.Unconfirmed.Messages != 1 || left.Queued.Messages != 1 {
 			t.Errorf("closed, with %+v left", left)
 		}
 		r.net.Thaw(address)

@@ -19,11 +19,10 @@ type sender struct {
 	slowStart    slowStart
 	writtenCalls int // number of calls of AwaitWritten that wait
 
-	unconfirmedTotal connection.Tally // messages that were unconfirmed when their connection was lost, for all connections
-	unconfirmedNow   connection.Tally // the same for the last connection only; zero while connected
-	interruptedBy    *connection.Loss // of the last connection in use, or of a later spare line with unconfirmed replies
-	takenBack        connection.Tally // for all connections
-	dropped          connection.Tally // messages accepted by Publish that will not be sent
+	delay     sendDelay
+	ledger    ledger
+	isSealed  bool  // the client is ending, and accepts no more messages
+	lastReply int64 // no message from Reply has a higher number
 
 	replyLine     atomic.Pointer[conn] // the spare line while it delivers, or nil
 	sharedBarrier sharedBarrier        // has its own lock, which is never held with another one
@@ -39,6 +38,7 @@ func newSender(co *core, onWrite func(*conn, *chunk)) *sender {
 // c. mu is held.
 func (tx *sender) handlePong(c *conn) (ping waitingPing, loss *connection.Loss) {
 	ping = c.tracker.handlePong(c.LastHeard(), c.Received.Load())
+	c.out.receipts.settle(c.tracker.confirmed, Confirmed)
 	tx.out.limit = int(c.tracker.bytesPerPing(chunkSize))
 	tx.recycle(c.out.unconfirmed.removeConfirmed(c.tracker.confirmed, c.out.current))
 	tx.requestPong()
@@ -58,10 +58,37 @@ func (tx *sender) handlePong(c *conn) (ping waitingPing, loss *connection.Loss) 
 	return ping, loss
 }
 
+// RecordAnswer is called when the reply to a request has arrived. Like a PONG, it confirms the request and the messages
+// before it.
+func (tx *sender) RecordAnswer(r *Receipt) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	r.fate = Answered
+	if c := tx.own; c != nil {
+		c.tracker.confirm(c.out.receipts.provenBy(r))
+	}
+}
+
+// FateOf returns the state of the message with this receipt.
+func (tx *sender) FateOf(r *Receipt) Fate {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	return r.fate
+}
+
+// endDelayBefore shortens the delay of the first messages for a caller with this deadline, which may be zero. mu is held.
+func (tx *sender) endDelayBefore(deadline time.Time) {
+	if tx.delay.isOn() {
+		tx.delay.endBefore(time.Now(), deadline)
+		tx.wakeWriter()
+	}
+}
+
 // interrupt is called when c is not in use any more. A Flush that waits for a PONG fails, and messages wait for another
 // connection. mu is held.
 func (tx *sender) interrupt(c *conn, loss *connection.Loss, now time.Time) {
-	tx.interruptedBy = loss
+	tx.ledger.beginOutage(loss)
+	tx.delay.interrupt(now)
 	var err error = &connection.InterruptedError{Loss: loss, Client: tx.cfg.Errors.Client}
 	if tx.closing {
 		err = tx.closedError()
@@ -93,6 +120,7 @@ type leftovers struct {
 // The goroutines of c have ended. mu is held.
 func (tx *sender) requeue(c *conn) (left leftovers) {
 	defer tx.out.markWaiting(time.Now())
+	c.out.receipts.settle(c.tracker.confirmed, Confirmed)
 	if tx.cfg.Resend {
 		tx.slowStart.recordLoss(c.tracker.sent, c.tracker.confirmed)
 		left.unconfirmed = c.tracker.unconfirmed()
@@ -113,12 +141,15 @@ func (tx *sender) requeue(c *conn) (left leftovers) {
 	unsent, takeBackErr := c.takeBack()
 	left.takenBack = tx.out.prepend(unsent, cmp.Or(c.stale.Load(), c.loss).At)
 	left.atRisk = left.atRisk[:max(0, len(left.atRisk)-int(left.takenBack.Messages))]
+	written := c.tracker.sent
 	c.tracker.unsend(left.takenBack)
+	c.out.receipts.settle(c.tracker.sent, Lost)
+	tx.out.restoreReceipts(c.tracker.sent, receiptsUpTo(c.out.receipts.list, written))
 	left.unconfirmed = c.tracker.unconfirmed()
 	if left.unconfirmed.Messages > 0 {
 		left.takeBackErr = takeBackErr
 	}
-	tx.unconfirmedTotal, tx.unconfirmedNow = tx.unconfirmedTotal.Plus(left.unconfirmed), left.unconfirmed
-	tx.takenBack = tx.takenBack.Plus(left.takenBack)
+	tx.ledger.addLost(left.unconfirmed)
+	tx.ledger.takenBack = tx.ledger.takenBack.Plus(left.takenBack)
 	return left
 }

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // restart starts the peer again as a new process, and returns when the client has reported EventResumed.
@@ -31,40 +34,63 @@ func (r *rig) sinceResumed() time.Duration {
 	return time.Since(r.last(connection.EventResumed).At)
 }
 
+// send publishes a message with a reply subject and a receipt.
+func (r *rig) send(payload string, receipt *Receipt) *Receipt {
+	r.t.Helper()
+	if err := r.client.PublishWatched(r.t.Context(), "s", "answers", nil, []byte(payload), receipt); err != nil {
+		r.t.Fatal(err)
+	}
+	return receipt
+}
+
+// wantWait checks the time from EventResumed until the queued messages are confirmed.
+func (r *rig) wantWait(want time.Duration) {
+	r.t.Helper()
+	r.flush()
+	if waited := r.sinceResumed(); waited < want || waited > want+time.Millisecond {
+		r.t.Errorf("the messages were confirmed after %v, want %v", waited, want)
+	}
+}
+
 func TestWaitAfterRestart(t *testing.T) {
-	type message struct{ subject, reply string }
+	type message struct {
+		subject, reply string
+		isRequest      bool
+	}
 	plain := message{subject: "orders.new"}
-	request := message{subject: "price.of", reply: "_INBOX.1"}
+	withReply := message{subject: "orders.new", reply: "answers"}
+	request := message{subject: "price.of", reply: "_INBOX.1", isRequest: true}
 	ack := message{subject: "$JS.ACK.ORDERS.billing.1.1.1.0.0"}
 	for name, tc := range map[string]struct {
 		cfg     Config
 		id      string
 		cluster string
+		peers   []string
 		queued  []message
 		want    time.Duration
 	}{
 		"a new process":               {id: "new", queued: []message{plain}, want: RestartWait},
 		"a request and a message":     {id: "new", queued: []message{request, plain}, want: RestartWait},
-		"the same process":            {id: "N", queued: []message{plain}},
-		"a cluster":                   {id: "new", cluster: "east", queued: []message{plain}},
+		"a reply subject":             {id: "new", queued: []message{withReply}, want: RestartWait},
+		"the same process":            {id: "N", queued: []message{plain}, want: RestartWait},
+		"only the name of a cluster":  {id: "new", cluster: "east", queued: []message{plain}, want: RestartWait},
+		"a cluster":                   {id: "new", cluster: "east", peers: []string{"other:4222"}, queued: []message{plain}},
 		"only requests and acks":      {id: "new", queued: []message{request, ack}},
 		"nothing is queued":           {id: "new"},
-		"messages have a maximum age": {id: "new", queued: []message{plain}, cfg: Config{AwayAge: time.Minute}},
+		"messages have a maximum age": {id: "new", queued: []message{plain}, cfg: Config{AwayAge: time.Minute}, want: RestartWait},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, tc.cfg, func(r *rig) {
 				r.stop()
 				for _, m := range tc.queued {
-					if err := r.client.Publish(r.t.Context(), m.subject, m.reply, nil, []byte("x")); err != nil {
-						t.Fatal(err)
+					err := r.client.PublishWatched(r.t.Context(), m.subject, m.reply, nil, []byte("x"), &Receipt{IsRequest: m.isRequest})
+					if err != nil {
+						r.t.Fatal(err)
 					}
 				}
-				r.peer.info.Cluster = tc.cluster
+				r.peer.info.Cluster, r.peer.info.ConnectURLs = tc.cluster, tc.peers
 				r.restart(tc.id)
-				r.flush()
-				if waited := r.sinceResumed(); waited < tc.want || waited > tc.want+time.Millisecond {
-					t.Errorf("the messages were confirmed after %v, want %v", waited, tc.want)
-				}
+				r.wantWait(tc.want)
 				if got, _ := r.peer.conn(1).payloads(); len(got) != len(tc.queued) {
 					t.Errorf("%d messages arrived, want %d", len(got), len(tc.queued))
 				}
@@ -73,21 +99,121 @@ func TestWaitAfterRestart(t *testing.T) {
 	}
 }
 
-func TestHasRestartedNeedsTheSamePlace(t *testing.T) {
+func TestNoWaitIfOnlyTheConnectionEnds(t *testing.T) {
+	bubble(t, Config{}, func(r *rig) {
+		r.peer.stop()
+		synctest.Wait()
+		r.publish("1")
+		r.restart("N")
+		r.wantWait(0)
+	})
+}
+
+func TestWaitAtALateFirstConnection(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.connect(Config{NoWait: true})
+		r.publish("1")
+		time.Sleep(3 * time.Second)
+		r.restart("N")
+		r.flush()
+		if waited := time.Since(r.last(connection.EventConnected).At); waited != RestartWait {
+			t.Errorf("the message has waited for %v", waited)
+		}
+		r.end()
+	})
+}
+
+func TestWaitFollowsTheBackoff(t *testing.T) {
+	for _, tc := range []struct {
+		away       time.Duration
+		shortLived int
+		want       time.Duration
+	}{
+		{0, 0, RestartWait},
+		{time.Minute, 0, RestartWait},
+		{time.Hour, 0, 2250 * time.Millisecond},
+		{0, 2, 900 * time.Millisecond},
+		{0, 4, 2250 * time.Millisecond},
+		{5 * time.Second, 4, RestartWait}, // the long first waits are over
+	} {
+		got := absence{length: tc.away, shortLived: tc.shortLived, wasServerAway: true}.subscribersWait()
+		if got != tc.want {
+			t.Errorf("%v away, after %d short connections: %v, want %v", tc.away, tc.shortLived, got, tc.want)
+		}
+	}
+}
+
+func TestWaitEndsInTime(t *testing.T) {
+	const limit = 400 * time.Millisecond
+	request := func(r *rig) { r.send("?", &Receipt{IsRequest: true, Deadline: time.Now().Add(limit)}) }
+	end := func(r *rig) {
+		ctx, cancel := context.WithTimeout(r.t.Context(), limit)
+		defer cancel()
+		r.client.SendLast(ctx)
+	}
+	nothing := func(*rig) {}
+	for name, tc := range map[string]struct {
+		maxAge        time.Duration
+		before, after func(*rig)
+	}{
+		"AwayAge":          {limit, nothing, nothing},
+		"a queued request": {0, request, nothing},
+		"a new request":    {0, nothing, request},
+		"Close":            {0, nothing, end},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, Config{AwayAge: tc.maxAge, RetryCap: 100 * time.Millisecond}, func(r *rig) {
+				r.stop()
+				began := time.Now()
+				r.publish("1")
+				tc.before(r)
+				r.restart("new")
+				tc.after(r)
+				r.flush()
+				if took := time.Since(began); took < limit/2 || took >= limit {
+					t.Errorf("the queue was sent after %v", took)
+				}
+				if got, _ := r.peer.conn(1).payloads(); !slices.Contains(got, "1") {
+					t.Errorf("the server got %q", got)
+				}
+			})
+		})
+	}
+}
+
+func TestServerThatKeepsCrashingGetsMessages(t *testing.T) {
+	bubble(t, Config{}, func(r *rig) {
+		const life = RestartWait / 2
+		r.stop()
+		r.publish("1")
+		for i := range int(maxFutileWaits/life) + 1 {
+			r.restart(strconv.Itoa(i))
+			time.Sleep(life)
+			r.stop()
+		}
+		if queued := r.client.Status().Queued; queued.Messages != 0 {
+			t.Errorf("%v still queued", queued)
+		}
+	})
+}
+
+func TestWaitNeedsTheSamePlace(t *testing.T) {
 	at := func(name, ip, id string) *conn {
 		c := &conn{server: server{address: name}, info: &newPeer(t, nil).info}
 		c.login.address = ip
 		c.login.serverID.ID = id
 		return c
 	}
+	cl := new(Client)
 	old := at("nats:4222", "192.0.2.1:4222", "old")
 	for next, want := range map[*conn]bool{
 		at("nats:4222", "192.0.2.2:4222", "new"):  true,
 		at("alias:4222", "192.0.2.1:4222", "new"): true,
 		at("other:4222", "192.0.2.2:4222", "new"): false,
 	} {
-		if got := hasRestarted(old, next); got != want {
-			t.Errorf("%s at %s: hasRestarted is %v", next.server.address, next.login.address, got)
+		if got := cl.describeAbsence(origin{old: old}, next, time.Time{}).subscribersWait() > 0; got != want {
+			t.Errorf("%s at %s: waits: %v", next.server.address, next.login.address, got)
 		}
 	}
 }

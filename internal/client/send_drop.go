@@ -1,7 +1,6 @@
 package client
 
 import (
-	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -9,12 +8,6 @@ import (
 )
 
 // The client drops queued messages that are too old, or that the server does not support. EventDropped reports them.
-
-// DropWatch records whether the client has dropped one particular message. Pass it to PublishWatched or Offer.
-type DropWatch struct{ isDropped atomic.Bool }
-
-// IsDropped reports whether the message was dropped. With Resend, a lost connection may have carried an earlier copy.
-func (w *DropWatch) IsDropped() bool { return w.isDropped.Load() }
 
 // dropExpired drops messages that have waited for a connection for longer than AwayAge, and reports them. It is called
 // before each attempt to connect, before another message is queued, and before anything is sent. It drops whole chunks,
@@ -57,7 +50,7 @@ func (tx *sender) emitDropped(dropped connection.Tally, now time.Time, why error
 	if dropped.Messages == 0 {
 		return
 	}
-	tx.dropped = tx.dropped.Plus(dropped)
+	tx.ledger.addDropped(dropped)
 	tx.events.Emit(connection.Event{Kind: connection.EventDropped, At: now, Server: tx.status.Server, Dropped: dropped, Err: why})
 	tx.broadcast()
 }

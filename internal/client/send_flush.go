@@ -1,13 +1,6 @@
 package client
 
-import (
-	"context"
-	"errors"
-	"time"
-
-	"vigil/connection"
-	"vigil/internal/client/liveness"
-)
+import "context"
 
 // The methods in this file wait until published messages have reached the server, or the kernel.
 
@@ -49,6 +42,8 @@ func (tx *sender) Barrier(ctx context.Context) error {
 	}
 	done := make(chan error, 1) // buffered: Barrier may have returned
 	tx.out.addPing(done)
+	deadline, _ := ctx.Deadline()
+	tx.endDelayBefore(deadline)
 	tx.wakeWriter()
 	tx.mu.Unlock()
 	select {
@@ -57,74 +52,6 @@ func (tx *sender) Barrier(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// Settle waits until the server has received everything that was published before, even if that takes several
-// connections. If there is no connection and nothing to send, it does not wait. It returns an *InterruptedError if one
-// of these connections was lost with unconfirmed messages. If there is no connection when Settle is called, the
-// connection that was lost last also counts. It returns ctx's error if ctx ends first, and ErrClosed after Close.
-func (tx *sender) Settle(ctx context.Context) error {
-	tx.mu.Lock()
-	before := tx.unconfirmedTotal.Minus(tx.unconfirmedNow) // while disconnected, the last loss counts as a new one
-	tx.mu.Unlock()
-	if err := tx.awaitReplies(ctx); err != nil {
-		return err
-	}
-	for tx.unsettled() {
-		err := tx.Barrier(ctx)
-		if _, lost := errors.AsType[*connection.InterruptedError](err); err != nil && !lost {
-			return err
-		}
-		if err == nil {
-			break
-		}
-	}
-	if tx.unconfirmedLost() != before {
-		tx.mu.Lock()
-		defer tx.mu.Unlock()
-		return &connection.InterruptedError{Loss: tx.interruptedBy, Client: tx.cfg.Errors.Client}
-	}
-	return nil
-}
-
-// AwaitPaused is for Close. It waits while a server that looks paused has not confirmed the messages that were sent to it,
-// at most until liveness.MaxCloseWait after began.
-func (tx *sender) AwaitPaused(ctx context.Context, began time.Time) {
-	ctx, cancel := context.WithDeadline(ctx, began.Add(liveness.MaxCloseWait))
-	defer cancel()
-	for ctx.Err() == nil && tx.dependsOnPaused() {
-		_ = tx.Barrier(ctx) // fails when the connection becomes stale; Close reports the messages that are left
-	}
-}
-
-func (tx *sender) dependsOnPaused() bool {
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	c := tx.own
-	if c == nil || tx.closing || c.tracker.unconfirmed().Messages == 0 {
-		return false
-	}
-	state := liveness.Closing{Stale: c.stale.Load(), Asked: c.tracker.oldestPingAt(), RTT: c.tracker.path.MinRTT, TCP: c.TCP()}
-	return state.LooksPaused(time.Now())
-}
-
-// unconfirmedLost returns the messages that were sent on lost or stale connections, and not confirmed.
-func (tx *sender) unconfirmedLost() connection.Tally {
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	if tx.own != nil && tx.own.stale.Load() != nil {
-		return tx.unconfirmedTotal.Plus(tx.own.tracker.unconfirmed())
-	}
-	return tx.unconfirmedTotal
-}
-
-// unsettled reports whether there may be messages that the server has not received.
-func (tx *sender) unsettled() bool {
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	isConnected := tx.established() && !tx.closing
-	willResend := tx.cfg.Resend && tx.own != nil && tx.own.tracker.unconfirmed().Messages > 0 // from a stale connection
-	return isConnected || willResend || tx.out.tally.Messages > 0
 }
 
 // AwaitWritten waits until the kernel has all messages that were published before. The kernel sends them even if the

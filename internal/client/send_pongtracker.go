@@ -15,7 +15,8 @@ import (
 type pongTracker struct {
 	sent      connection.Tally // messages passed to the socket
 	pinged    connection.Tally // messages before the last PING
-	confirmed connection.Tally // messages confirmed by a PONG
+	ponged    connection.Tally // messages before the last answered PING
+	confirmed connection.Tally // messages confirmed by a PONG, or by the reply to a request
 
 	longestLine  controlLine        // the longest control line since the last PING, if it is longer than acceptedSize
 	acceptedSize int                // size of the longest control line that the server has accepted
@@ -97,8 +98,9 @@ func (t *pongTracker) handlePong(now time.Time, received int64) waitingPing {
 	n := copy(t.waiting, t.waiting[1:])
 	t.waiting[n] = waitingPing{}
 	t.waiting = t.waiting[:n]
-	t.measure(p.before.Minus(t.confirmed).Bytes, now)
-	t.confirmed = p.before
+	t.measure(p.before.Minus(t.ponged).Bytes, now)
+	t.ponged = p.before
+	t.confirm(p.before)
 	t.acceptedSize = max(t.acceptedSize, p.longestLine.size)
 	t.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: received}
 	t.answered.Add(p.sent, now)
@@ -107,6 +109,13 @@ func (t *pongTracker) handlePong(now time.Time, received int64) waitingPing {
 		t.answers = append(t.answers, liveness.Answer{Sent: p.sent, At: now})
 	}
 	return p
+}
+
+// confirm records that the server has read the first messages.
+func (t *pongTracker) confirm(first connection.Tally) {
+	if first.Messages > t.confirmed.Messages {
+		t.confirmed = first
+	}
 }
 
 // measure updates the rate after a PONG. bytes is the number of bytes that the PONG confirmed. PONGs that are read at

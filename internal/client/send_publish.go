@@ -24,13 +24,13 @@ func (tx *sender) Publish(ctx context.Context, subject, reply string, header, pa
 	return tx.PublishWatched(ctx, subject, reply, header, payload, nil)
 }
 
-// PublishWatched is like Publish. If the client drops the message later, it records that in watch, which may be nil.
-func (tx *sender) PublishWatched(ctx context.Context, subject, reply string, header, payload []byte, watch *DropWatch) error {
+// PublishWatched is like Publish. It records the fate of the message in r, which may be nil.
+func (tx *sender) PublishWatched(ctx context.Context, subject, reply string, header, payload []byte, r *Receipt) error {
 	for {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		_, full, err := tx.Offer(subject, reply, header, payload, watch)
+		_, full, err := tx.Offer(subject, reply, header, payload, r)
 		if full == nil {
 			return err
 		}
@@ -44,12 +44,15 @@ func (tx *sender) PublishWatched(ctx context.Context, subject, reply string, hea
 // Offer is like PublishWatched, but does not wait. If there is no space, the message is not queued, and Offer returns a
 // channel, full, that is closed when there may be space again. If the message was queued, Offer returns its number. The
 // first message has number 1.
-func (tx *sender) Offer(subject, reply string, header, payload []byte, watch *DropWatch) (number int64, full <-chan struct{}, err error) {
+func (tx *sender) Offer(subject, reply string, header, payload []byte, r *Receipt) (number int64, full <-chan struct{}, err error) {
 	n := len(subject) + len(reply) + len(header) + len(payload) + pubOverhead
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	hasMaxAge := tx.cfg.AwayAge > 0 && !tx.established()
-	if hasMaxAge {
+	if r != nil {
+		tx.endDelayBefore(r.Deadline)
+	}
+	hasMaxAge := tx.cfg.AwayAge > 0
+	if hasMaxAge && !tx.established() {
 		tx.dropExpired(time.Now()) // frees space
 	}
 	fits, err := tx.checkSpace(n, int64(len(header)+len(payload)), len(header) > 0)
@@ -65,13 +68,13 @@ func (tx *sender) Offer(subject, reply string, header, payload []byte, watch *Dr
 	if tx.limits.maxLine > 0 && tx.isTooLong(lengthOfPub(len(subject), len(reply), len(header), len(payload))) {
 		return 0, nil, tx.cfg.Errors.addName(fmt.Errorf("publish: %w", lineError(subject)))
 	}
-	if hasMaxAge {
+	if hasMaxAge && (!tx.established() || tx.delay.isOn()) {
 		tx.out.splitByAge(time.Now(), tx.cfg.AwayAge/agingSteps)
 	}
 	before := tx.out.size
 	tx.out.addMessage(n, subject, reply, header, payload)
-	if watch != nil {
-		tx.out.watchLast(watch)
+	if r != nil {
+		tx.out.watchLast(r)
 	}
 	tx.counters.outMessages++
 	tx.counters.outBytes += int64(tx.out.size - before)
@@ -89,7 +92,7 @@ const agingSteps = 8
 // returns false without an error, the queue is full, and the caller must wait. mu is held.
 func (tx *sender) checkSpace(n int, size int64, hasHeader bool) (bool, error) {
 	switch {
-	case tx.closing:
+	case tx.isSealed:
 		return false, tx.closedError()
 	case size > maxInbound:
 		return false, &connection.PayloadError{Size: size, Max: maxInbound, Client: tx.cfg.Errors.Client}

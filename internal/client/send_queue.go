@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -19,36 +18,6 @@ const chunkSize = 256 << 10
 // queued, and one more is being written. With a lower maximum, the client would allocate memory again whenever the
 // queue fills.
 const maxFreeChunks = 6
-
-// chunk has complete operations. The client sends them with one call of Write.
-type chunk struct {
-	buf     []byte
-	tally   connection.Tally // the messages in buf
-	longest messageLine      // the longest control line of a message in buf: see linelimit.go
-	pings   []ping           // the PINGs in buf, in order
-	watched []watchedMessage // in order
-	since   time.Time        // the messages began to wait for a connection at this time or later; zero while connected
-}
-
-// watchedMessage is a message of a chunk that has a DropWatch.
-type watchedMessage struct {
-	end   int // the offset of the message's end
-	watch *DropWatch
-}
-
-// ping is a PING that waits to be sent.
-type ping struct {
-	before  connection.Tally // the messages before it in its chunk
-	done    chan<- error     // receives nil for a PONG, or an error if none will arrive; may be nil
-	longest messageLine      // the longest control line before it in its chunk
-}
-
-func (c *chunk) reset() {
-	c.buf, c.tally, c.longest, c.since = c.buf[:0], connection.Tally{}, messageLine{}, time.Time{}
-	clear(c.pings)
-	clear(c.watched)
-	c.pings, c.watched = c.pings[:0], c.watched[:0]
-}
 
 // outQueue has the messages that wait to be sent, and PINGs between them, in order. The caller must hold the client's
 // lock.
@@ -113,10 +82,11 @@ func (q *outQueue) addMessage(n int, subject, reply string, header, payload []by
 	q.tally.Bytes += int64(grown)
 }
 
-// watchLast sets the DropWatch of the message that addMessage has just appended.
-func (q *outQueue) watchLast(w *DropWatch) {
+// watchLast sets the receipt of the message that addMessage has just appended.
+func (q *outQueue) watchLast(r *Receipt) {
 	c := q.chunks[len(q.chunks)-1]
-	c.watched = append(c.watched, watchedMessage{len(c.buf), w})
+	r.fate = Pending
+	c.receipts = append(c.receipts, placedReceipt{r, c.tally})
 }
 
 // addPing appends a PING.
@@ -167,7 +137,7 @@ func (q *outQueue) splitFirst(limit int) {
 	pings := rest.pings
 	first := q.newChunk()
 	first.buf = append(first.buf, rest.buf[:cut]...)
-	first.watched = append(first.watched, rest.watched...)
+	first.receipts = append(first.receipts, rest.receipts...)
 	first.keep(func(int) bool { return true }) // counts the messages
 	rest.keep(func(end int) bool { return end > cut })
 	q.pushFront(rest)
@@ -186,6 +156,18 @@ func (q *outQueue) prepend(messages []byte, since time.Time) connection.Tally {
 		q.pushFront(c)
 	}
 	return front.tally
+}
+
+// restoreReceipts gives the messages from prepend their receipts. Those have the places on the old connection, and before
+// counts the messages that stay there.
+func (q *outQueue) restoreReceipts(before connection.Tally, sent []placedReceipt) {
+	for _, c := range q.chunks {
+		inChunk := receiptsUpTo(sent, before.Plus(c.tally))
+		for _, p := range inChunk {
+			c.receipts = append(c.receipts, placedReceipt{p.Receipt, p.place.Minus(before)})
+		}
+		sent, before = sent[len(inChunk):], before.Plus(c.tally)
+	}
 }
 
 // shouldWakePublishers reports whether to wake the publishers that wait for space. maxSize is the maximum size of the
@@ -217,66 +199,6 @@ func (q *outQueue) removePings() []ping {
 		return len(c.buf) == 0
 	})
 	return dropped
-}
-
-// keepUnwritten removes the PINGs, and the messages that were written completely. written is the number of bytes of the
-// chunk that were written. If only a part of a message was written, the server cannot have handled it, so the whole
-// message is kept.
-func (c *chunk) keepUnwritten(written int) {
-	c.keep(func(end int) bool { return end > written })
-}
-
-// countUnwritten counts the messages that keepUnwritten would keep.
-func (c *chunk) countUnwritten(written int) (t connection.Tally) {
-	c.each(func(start, end int, _ *wire.Op) {
-		if end > written {
-			t.Messages++
-			t.Bytes += int64(end - start)
-		}
-	})
-	return t
-}
-
-// keep removes the PINGs, and the messages for which want returns false. The argument of want is the offset of the
-// message's end.
-func (c *chunk) keep(want func(end int) bool) {
-	kept, tally, longest := c.buf[:0], connection.Tally{}, messageLine{}
-	watched := c.watched
-	c.watched = nil
-	c.each(func(start, end int, op *wire.Op) {
-		var watch *DropWatch
-		if len(watched) > 0 && watched[0].end == end {
-			watch, watched = watched[0].watch, watched[1:]
-		}
-		if want(end) {
-			if size := lengthOf(op); size > longest.size {
-				longest = messageLine{size, len(kept)}
-			}
-			kept = append(kept, c.buf[start:end]...)
-			if watch != nil {
-				c.watched = append(c.watched, watchedMessage{len(kept), watch})
-			}
-			tally.Messages++
-			tally.Bytes += int64(end - start)
-		}
-	})
-	c.buf, c.tally, c.longest, c.pings = kept, tally, longest, nil
-}
-
-// each calls f with every message, and the offsets of its start and end. f may overwrite the bytes before end.
-func (c *chunk) each(f func(start, end int, op *wire.Op)) {
-	p := wire.Parser{MaxControlLine: math.MaxInt32, MaxPayload: math.MaxInt32}
-	var op wire.Op
-	for offset, buf := 0, c.buf; offset < len(buf); {
-		n, err := p.Next(buf[offset:], &op)
-		if err != nil || n == 0 {
-			break // impossible: chunks have complete operations
-		}
-		if op.Kind == wire.Pub || op.Kind == wire.HPub {
-			f(offset, offset+n, &op)
-		}
-		offset += n
-	}
 }
 
 // markWaiting records that the queued chunks wait for a connection from now on.
@@ -314,8 +236,8 @@ func (q *outQueue) dropWhile(mustDrop func(*chunk) bool) (dropped connection.Tal
 		c := q.pop()
 		dropped = dropped.Plus(c.tally)
 		pings = append(pings, c.pings...)
-		for _, m := range c.watched {
-			m.watch.isDropped.Store(true)
+		for _, r := range c.receipts {
+			r.settle(Dropped)
 		}
 		q.recycle(c)
 	}
@@ -332,21 +254,33 @@ func (q *outQueue) pingAgain(pings []ping) {
 
 // dropMessages drops the messages for which mustDrop returns true.
 func (q *outQueue) dropMessages(mustDrop func(op *wire.Op) bool) (dropped connection.Tally) {
+	return q.dropFrom(q.chunks, func(op *wire.Op, _ *Receipt) bool { return mustDrop(op) })
+}
+
+// dropAnswered removes the requests from the first chunk that were queued again, and whose reply has arrived after all.
+func (q *outQueue) dropAnswered() {
+	isAnswered := func(p placedReceipt) bool { return p.fate == Answered }
+	if len(q.chunks) > 0 && slices.ContainsFunc(q.chunks[0].receipts, isAnswered) {
+		q.dropFrom(q.chunks[:1], func(_ *wire.Op, r *Receipt) bool { return r != nil && r.fate == Answered })
+	}
+}
+
+// dropFrom drops messages from some of the queue's chunks. The PINGs of a changed chunk move to the end of the queue.
+func (q *outQueue) dropFrom(chunks []*chunk, mustDrop func(*wire.Op, *Receipt) bool) (dropped connection.Tally) {
 	var pings []ping
-	for _, c := range q.chunks {
+	for _, c := range chunks {
 		isDropped := make(map[int]bool) // by the offset of the message's end
-		c.each(func(_, end int, op *wire.Op) {
-			if mustDrop(op) {
-				isDropped[end] = true
+		c.eachWithReceipt(func(_, end int, op *wire.Op, r *Receipt) {
+			if !mustDrop(op, r) {
+				return
+			}
+			isDropped[end] = true
+			if r != nil {
+				r.settle(Dropped)
 			}
 		})
 		if len(isDropped) == 0 {
 			continue
-		}
-		for _, m := range c.watched {
-			if isDropped[m.end] {
-				m.watch.isDropped.Store(true)
-			}
 		}
 		sizeBefore, tallyBefore := len(c.buf), c.tally
 		pings = append(pings, c.pings...)
@@ -357,36 +291,4 @@ func (q *outQueue) dropMessages(mustDrop func(op *wire.Op) bool) (dropped connec
 	}
 	q.pingAgain(pings)
 	return dropped
-}
-
-// messageLine is the longest control line of the messages in a chunk.
-type messageLine struct {
-	size   int // as controlLine.size
-	offset int // offset of its message in the chunk
-}
-
-// lengthOfPub returns the size of the line that publishes a message, given the sizes of its parts.
-func lengthOfPub(subject, reply, header, payload int) int {
-	n := subject + len(" ") + countDigits(header+payload)
-	if reply > 0 {
-		n += reply + len(" ")
-	}
-	if header > 0 {
-		n += countDigits(header) + len(" ")
-	}
-	return n
-}
-
-// lengthOf returns the size of a message's control line.
-func lengthOf(op *wire.Op) int {
-	return lengthOfPub(len(op.Subject), len(op.Reply), op.HeaderLen, len(op.Payload()))
-}
-
-// countDigits returns the number of decimal digits of n.
-func countDigits(n int) int {
-	d := 1
-	for ; n >= 10; n /= 10 {
-		d++
-	}
-	return d
 }

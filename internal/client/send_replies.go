@@ -15,7 +15,13 @@ func (tx *sender) Reply(ctx context.Context, subject string, header, payload []b
 	if isQueued {
 		return nil
 	}
-	return tx.Publish(ctx, subject, "", header, payload)
+	if err := tx.Publish(ctx, subject, "", header, payload); err != nil {
+		return err
+	}
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.lastReply = tx.counters.outMessages
+	return nil
 }
 
 // offerReply queues a message on the spare line, if that delivers and can take the message.
@@ -28,12 +34,13 @@ func (tx *sender) offerReply(subject string, header, payload []byte) bool {
 	defer tx.mu.Unlock()
 	n := len(subject) + len(header) + len(payload) + pubOverhead
 	isAccepted := int64(len(header)+len(payload)) <= c.info.MaxPayload && (len(header) == 0 || c.info.Headers) && len(subject) < longSub
-	if tx.replyLine.Load() != c || tx.closing || !isAccepted || c.out.replies.size >= tx.cfg.OutBuffer {
+	if tx.replyLine.Load() != c || tx.isSealed || !isAccepted || c.out.replies.size >= tx.cfg.OutBuffer {
 		return false
 	}
 	before := c.out.replies.size
 	c.out.replies.addMessage(n, subject, "", header, payload)
 	tx.counters.outMessages++
+	tx.lastReply = tx.counters.outMessages
 	tx.counters.outBytes += int64(c.out.replies.size - before)
 	c.wakeWriter()
 	return true
@@ -61,6 +68,7 @@ func (tx *sender) requeueReplies(c *conn) {
 func (tx *sender) endReplies(c *conn) {
 	tx.requeueReplies(c)
 	if replies := c.tracker.unconfirmed(); replies.Messages > 0 {
-		tx.unconfirmedTotal, tx.interruptedBy = tx.unconfirmedTotal.Plus(replies), c.loss
+		tx.ledger.addLost(replies)
+		tx.ledger.lastLoss = c.loss
 	}
 }

@@ -137,7 +137,7 @@ func TestSlowStartCostsFewRoundTrips(t *testing.T) {
 
 func TestSplitFirstKeepsPingsAndWatches(t *testing.T) {
 	var q outQueue
-	var first, second DropWatch
+	var first, second Receipt
 	q.addMessage(100, "a", "", nil, nil)
 	q.watchLast(&first)
 	q.addPing(make(chan error, 1))
@@ -153,13 +153,13 @@ func TestSplitFirstKeepsPingsAndWatches(t *testing.T) {
 	if pings := q.chunks[1].pings; len(pings) != 1 || pings[0].done == nil {
 		t.Errorf("the second chunk has the PINGs %v", pings)
 	}
-	for _, watch := range []*DropWatch{&first, &second} {
-		if watch.IsDropped() {
+	for _, r := range []*Receipt{&first, &second} {
+		if r.fate == Dropped {
 			t.Error("a message counts as dropped with another one")
 		}
 		front := q.chunks[0]
 		q.dropWhile(func(c *chunk) bool { return c == front })
-		if !watch.IsDropped() {
+		if r.fate != Dropped {
 			t.Error("a message was dropped without a report")
 		}
 	}

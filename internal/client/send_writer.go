@@ -15,8 +15,8 @@ type writer struct {
 
 // run writes the queued operations, without holding a lock. It runs from the CONNECT until the connection is closed.
 func (w writer) run() {
-	w.out.collectTimer = time.NewTimer(collectTime)
-	defer w.out.collectTimer.Stop()
+	w.out.timer = time.NewTimer(collectTime)
+	defer w.out.timer.Stop()
 	for w.nextWrite() {
 		if len(w.out.front) > 0 {
 			if _, err := w.stream.Write(w.out.front); err != nil {
@@ -76,12 +76,13 @@ func (w writer) nextWrite() bool {
 	collect := w.out.current != nil && shouldCollect(w.out.current.tally, tx.out.size)
 	w.finishChunk()
 	if collect && tx.changed == nil { // if changed is not nil, a Publish may wait for space
-		w.out.collectTimer.Reset(collectTime)
-		w.awaitWork(writerCollecting, w.out.collectTimer.C)
+		w.out.timer.Reset(collectTime)
+		w.awaitWork(writerCollecting, w.out.timer.C)
 	}
 	for !w.isClosed() {
 		w.takeControl()
-		publishesHere := tx.own == w.conn && w.out.leaving == nil && !w.out.isPaused && !w.out.isDelayed && w.stale.Load() == nil
+		delayEnds := w.checkDelay()
+		publishesHere := tx.own == w.conn && w.out.leaving == nil && !w.out.isPaused && !tx.delay.isOn() && w.stale.Load() == nil
 		switch {
 		case tx.closing:
 		case w.out.replies.size > 0:
@@ -95,9 +96,25 @@ func (w writer) nextWrite() bool {
 		if len(w.out.front) > 0 || w.out.current != nil {
 			return true
 		}
-		w.awaitWork(writerIdle, nil)
+		w.awaitWork(writerIdle, delayEnds)
 	}
 	return false
+}
+
+// checkDelay ends the delay of the first messages when it is over. Until then, it returns a channel for that time. mu is
+// held.
+func (w writer) checkDelay() <-chan time.Time {
+	tx := w.tx
+	if !tx.delay.isOn() || tx.own != w.conn {
+		return nil
+	}
+	if rest := time.Until(tx.delay.until); rest > 0 {
+		w.out.timer.Reset(rest)
+		return w.out.timer.C
+	}
+	tx.delay = sendDelay{}
+	tx.out.clearWaiting()
+	return nil
 }
 
 // awaitWork waits for wakeWriter, for timeout, or until the connection is closed. It releases mu meanwhile.
@@ -145,11 +162,13 @@ func (w writer) finishChunk() {
 // were sent since the last PING. mu is held.
 func (w writer) takeChunk(q *outQueue) {
 	tx := w.tx
+	q.dropAnswered()
 	ch := q.pop()
 	if ch == nil {
 		return
 	}
 	now := time.Now()
+	w.out.receipts.add(w.tracker.sent, ch.receipts)
 	w.tracker.addChunk(now, ch)
 	tx.onWrite(w.conn, ch)
 	if w.tracker.sentSincePing().Bytes >= w.tracker.bytesPerPing(tx.maxBytesPerPing()) {

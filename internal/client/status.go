@@ -54,7 +54,7 @@ func (cl *Client) Stats() connection.Stats {
 		OutMessages: n.outMessages, OutBytes: n.outBytes,
 		Connections: n.connections.Load(), Losses: n.losses.Load(),
 		Reconnects: n.reconnects, SecondLines: n.secondLines, Saved: n.saved, Deaf: n.deaf,
-		Unconfirmed: cl.unconfirmedTotal, TakenBack: cl.takenBack, Dropped: cl.dropped,
+		Unconfirmed: cl.ledger.total.lost, TakenBack: cl.ledger.takenBack, Dropped: cl.ledger.total.dropped,
 		ServerErrors: n.serverErrors.Load(), Unknown: n.unknown.Load(),
 	}
 }

@@ -60,10 +60,13 @@ func (cl *Client) supervise(c *conn) {
 		v.awaitEvent()
 	}
 	if v.ended == nil {
-		v.own.close(&connection.Loss{Cause: connection.CauseUser, Err: connection.ErrClosed})
+		v.own.finish()
 		v.handleEnd()
 	}
 	v.stopSearch()
+	if c := v.spare.conn; c != nil {
+		c.finish()
+	}
 	v.spare.drop()
 }
 
@@ -303,15 +306,15 @@ func (v *supervisor) reportLost(loss *connection.Loss) {
 }
 
 func (v *supervisor) reportResumed(loss *connection.Loss, o liveness.Outage) {
-	attempts := 0
+	var tried effort
 	if v.search != nil {
-		attempts, v.search = v.search.attempts, nil
+		tried, v.search = v.search.effort, nil
 	}
 	if o.IsRevived {
-		v.client.revive(v.own, loss, attempts, o)
+		v.client.revive(v.own, loss, tried.attempts, o)
 		return
 	}
-	v.client.resume(v.ended, v.own, loss, attempts, o)
+	v.client.resume(v.ended, v.own, loss, tried, o)
 	v.ended = nil
 	signal(v.client.wake) // the new server may have announced others
 }

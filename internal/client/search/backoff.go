@@ -73,8 +73,23 @@ const (
 // that ended soon. The limit of the wait quadruples with each of them, so that a server that ends every connection does
 // not get too many.
 func (b Backoff) waitAfterLoss(shortLived int, rng *rand.Rand) time.Duration {
-	limit := b.limit(maxWaitLater, b.Base<<min(2*shortLived, 20))
-	return random(limit, rng)
+	return random(b.limitAfterLoss(shortLived), rng)
+}
+
+func (b Backoff) limitAfterLoss(shortLived int) time.Duration {
+	return b.limit(maxWaitLater, b.Base<<min(2*shortLived, 20))
+}
+
+// limitWhileAway returns the limit of the waits for a server that has been away for some time.
+func limitWhileAway(away time.Duration) time.Duration {
+	return min(MaxWaitAtFirst+away/500, maxWaitLater)
+}
+
+// NextAttemptWithin returns the longest time until the next attempt of a client with the default Backoff. It has lost its
+// only server some time ago, after shortLived connections in a row that ended soon.
+func NextAttemptWithin(away time.Duration, shortLived int) time.Duration {
+	first := Backoff{Base: DefaultBase}.limitAfterLoss(shortLived)
+	return max(first-away, limitWhileAway(away))
 }
 
 // retryWait returns the wait before the next attempt to connect to a server. result is the result of the last attempts
@@ -92,7 +107,7 @@ func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *
 		}
 		return upperHalf(b.limit(maximum, min(firstRejectedWait+since/120, maximum)), rng) // 6 s after 6 minutes
 	case NoAnswer, NotListening, NoInfo:
-		maximum = min(MaxWaitAtFirst+since/500, maximum)
+		maximum = limitWhileAway(since)
 	}
 	return upperHalf(b.limit(maximum, 2*since), rng) // an immediate attempt would fail, too
 }

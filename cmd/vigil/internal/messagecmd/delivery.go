@@ -75,6 +75,16 @@ func lossOf(stats publisher.ConnectionStats) error {
 	return errors.Join(dropped, unconfirmed)
 }
 
+// giveUp closes the publisher, and reports how many of all published messages may be lost.
+func (d delivery) giveUp(published int64) {
+	_ = d.pub.Close() // its error leaves out earlier outages
+	stats := d.pub.Stats()
+	left := stats.Unconfirmed.Plus(stats.Dropped).Plus(d.pub.Status().Queued)
+	if left.Messages > 0 {
+		d.note(time.Now(), fmt.Sprintf("the broker has not confirmed %d of %s", left.Messages, units.Count(published, "message")))
+	}
+}
+
 // withTimeout is context.WithTimeout, except that 0 is no timeout.
 func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if d == 0 {

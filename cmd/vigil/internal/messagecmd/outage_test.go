@@ -321,3 +321,24 @@ func TestSubEndsWithABlockedOutput(t *testing.T) {
 		}
 	})
 }
+
+// Two messages go into the stale connection, and three stay in the queue.
+func TestLastCountOfPub(t *testing.T) {
+	for _, confirmed := range []bool{false, true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			b := brokertest.Start(t)
+			pub, input := startPub(t, b, pubFlags{confirmed: confirmed, timeout: time.Second}, publisher.Config{})
+			send(input, 1, 1)
+			time.Sleep(5 * time.Second)
+			b.Crash(t)
+			send(input, 2, 3)
+			time.Sleep(5 * time.Second)
+			send(input, 4, 6)
+			close(input)
+			pub.wantEnd(t, "no answer")
+			if notes := read(t, pub.notes); !strings.Contains(notes, "not confirmed 5 of 6 messages") {
+				t.Errorf("with --confirmed=%v: %q", confirmed, notes)
+			}
+		})
+	}
+}

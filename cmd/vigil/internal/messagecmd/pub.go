@@ -261,10 +261,13 @@ func (f *pubFlags) publish(ctx context.Context, pub *publisher.Publisher, next f
 		}
 		return err
 	})
-	if err != nil {
-		return sent, err
+	if err == nil {
+		err = out.finish(ctx)
 	}
-	return sent, out.finish(ctx)
+	if err != nil {
+		out.giveUp(int64(sent.messages))
+	}
+	return sent, err
 }
 
 // publishedCount is the number of published messages and bytes.

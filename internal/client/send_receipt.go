@@ -1,0 +1,88 @@
+package client
+
+//vigil:pure
+
+import (
+	"slices"
+	"time"
+
+	"vigil/connection"
+)
+
+// Fate is the state of a published message.
+type Fate uint8
+
+const (
+	Pending   Fate = iota // queued, or sent on a connection that has not ended
+	Confirmed             // the server has it
+	Answered              // its reply has arrived, so it is never sent again
+	Lost                  // its connection ended without a confirmation; the server may have it
+	Dropped               // removed from the queue. With Resend, a lost connection may have carried an earlier copy
+)
+
+// Receipt follows one message through the queue and the connections. Pass it to PublishWatched or Offer, also for each
+// further copy of the message.
+type Receipt struct {
+	// Set by the caller, before the message is published.
+	IsRequest bool      // the caller waits for a reply, and gets "no responders" if there is no subscriber
+	Deadline  time.Time // of that wait, or zero
+
+	// Guarded by the client's lock.
+	fate   Fate
+	copies int              // how often the message was sent
+	sentOn *sentReceipts    // of the connection with the latest copy
+	upTo   connection.Tally // the messages of that connection, up to and including the copy
+}
+
+// settle sets the fate of a pending message.
+func (r *Receipt) settle(f Fate) {
+	if r.fate == Pending {
+		r.fate = f
+	}
+}
+
+// placedReceipt is a Receipt with the place of its message in a chunk or on a connection.
+type placedReceipt struct {
+	*Receipt
+	place connection.Tally // the messages up to and including this one
+}
+
+// sentReceipts has the receipts of the messages that were sent on a connection since its last answered PING, in order.
+type sentReceipts struct{ list []placedReceipt }
+
+// add records the receipts of a chunk. before counts the messages that the connection has sent before the chunk.
+func (s *sentReceipts) add(before connection.Tally, inChunk []placedReceipt) {
+	for _, p := range inChunk {
+		p.place = before.Plus(p.place)
+		p.copies++
+		p.sentOn, p.upTo = s, p.place
+		s.list = append(s.list, p)
+	}
+}
+
+// settle sets the fate of the connection's first messages, and removes their receipts.
+func (s *sentReceipts) settle(first connection.Tally, f Fate) {
+	settled := receiptsUpTo(s.list, first)
+	for _, p := range settled {
+		p.settle(f)
+	}
+	s.list = slices.Delete(s.list, 0, len(settled))
+}
+
+// provenBy returns the messages that the server must have read before it could answer r. If r has several copies, the
+// answer proves nothing: it may be for any of them.
+func (s *sentReceipts) provenBy(r *Receipt) connection.Tally {
+	if r.sentOn != s || r.copies > 1 {
+		return connection.Tally{}
+	}
+	return r.upTo
+}
+
+// receiptsUpTo returns the beginning of list that belongs to the first messages.
+func receiptsUpTo(list []placedReceipt, first connection.Tally) []placedReceipt {
+	n := 0
+	for n < len(list) && list[n].place.Messages <= first.Messages {
+		n++
+	}
+	return list[:n]
+}
