@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -122,12 +123,17 @@ func (s *site) awaitLog(text string) {
 	testenv.Eventually(s.t, text, func() bool { return strings.Contains(s.broker.LastWords(), text) })
 }
 
-// wantNoDials checks the kernel's count of connections that the host has begun.
-func (s *site) wantNoDials() {
-	s.t.Helper()
+// dials returns the kernel's count of connections that the host has begun.
+func (s *site) dials() int {
 	counters := string(testenv.MustGet[[]byte](s.t)(os.ReadFile(fmt.Sprintf("/proc/%d/net/snmp", s.broker.PID()))))
 	const activeOpens = 5
-	if n := strings.Fields(counters[strings.LastIndex(counters, "Tcp:"):])[activeOpens]; n != "0" {
-		s.t.Errorf("the host has dialled %s times", n)
+	fields := strings.Fields(counters[strings.LastIndex(counters, "Tcp:"):])
+	return testenv.MustGet[int](s.t)(strconv.Atoi(fields[activeOpens]))
+}
+
+func (s *site) wantNoDials() {
+	s.t.Helper()
+	if n := s.dials(); n > 0 {
+		s.t.Errorf("the host has dialled %d times", n)
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -42,6 +45,36 @@ func testReceivesAgain(t *testing.T, startSubscriber func(*site)) {
 			})
 		}
 	}
+}
+
+// The host's gateway does not answer at first, so the kernel ends the prompt with "no route to host".
+func TestNetworkComesUpLate(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	s := startSite(t, network{})
+	conn := s.dial()
+	s.awaitPairs(1)
+	s.reboot()
+	testenv.Must(t, s.host.Drop(fault.FromHost))
+	s.start()
+
+	ns := testenv.MustGet[netns.NsHandle](t)(netns.GetFromPid(s.broker.PID()))
+	defer ns.Close()
+	routes := testenv.MustGet[*netlink.Handle](t)(netlink.NewHandleAt(ns, syscall.NETLINK_ROUTE))
+	defer routes.Close()
+	client := conn.LocalAddr().(*net.TCPAddr).IP
+	link := testenv.MustGet[[]netlink.Route](t)(routes.RouteGet(client))[0].LinkIndex
+	broken := &netlink.Route{Dst: netlink.NewIPNet(client), Gw: net.IPv4(192, 0, 2, 1), LinkIndex: link}
+	broken.SetFlag(netlink.FLAG_ONLINK)
+	testenv.Must(t, routes.RouteAdd(broken))
+	testenv.Must(t, s.host.Heal())
+	testenv.Eventually(t, "a second attempt", func() bool { return s.dials() > 1 })
+
+	testenv.Must(t, routes.RouteDel(broken))
+	if _, err := io.ReadAll(conn); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the connection has ended with %v, want a reset", err)
+	}
+	s.awaitLog("prompted=1 silent=0")
 }
 
 func TestNoPromptAfterACleanStop(t *testing.T) {
@@ -165,5 +198,24 @@ func TestManyClients(t *testing.T) {
 	s.awaitLog(fmt.Sprintf("prompted=%d silent=0", clients))
 	if testenv.Long() && took > 2*time.Second {
 		t.Error("that is more than 2 s")
+	}
+}
+
+// The kernel still has the sockets of the killed broker, and must not compare each bind with all of them.
+func TestManyClientsOfAKilledBroker(t *testing.T) {
+	testenv.NeedAll(t)
+	const clients = 9000
+	testenv.NeedDescriptors(t, 2*clients)
+	s := startSite(t, network{})
+	for range clients {
+		s.dial()
+	}
+	s.awaitPairs(clients)
+	s.broker.Kill()
+	s.start()
+	used, ok := fault.CPUTime(s.broker.PID())
+	t.Logf("the start took %v of CPU time", used)
+	if !ok || used > time.Second {
+		t.Error("want at most 1 s")
 	}
 }

@@ -1,6 +1,7 @@
 package wake
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,9 @@ import (
 // maxRead limits the part of a file that is read. A line has at most 97 bytes, so this part has
 // more than maxPairs lines.
 const maxRead = 100 * maxPairs
+
+// errOnlyZeros is for a file whose size has reached the disk before a crash, but whose content has not.
+var errOnlyZeros = errors.New("the wake file has only zero bytes, probably from a crash")
 
 // readFile returns no pairs if the file does not exist, but its directory does.
 func readFile(path string) ([]pairs.Pair, error) {
@@ -38,6 +42,10 @@ func readFile(path string) ([]pairs.Pair, error) {
 	text, err := io.ReadAll(io.LimitReader(f, maxRead))
 	if err != nil {
 		return nil, err
+	}
+	zeros := int64(bytes.Count(text, []byte{0}))
+	if zeros > 0 && zeros == info.Size() { // other files, such as disk images, may begin with zeros
+		return nil, errOnlyZeros
 	}
 	return parse(string(text))
 }

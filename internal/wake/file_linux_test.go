@@ -21,6 +21,7 @@ func contentOf(t *testing.T, path string) string {
 func TestPrepareChecksTheFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	files := map[string]string{"empty": "", "other": "port: 4222\n", "newer": "vigil wake 12\n", "utf16": "\xff\xfev\x00"}
+	files["image"] = "\x00\x00data"
 	for name, text := range files {
 		testenv.Must(t, os.WriteFile(name, []byte(text), 0o600))
 	}
@@ -28,7 +29,7 @@ func TestPrepareChecksTheFile(t *testing.T) {
 	testenv.Must(t, syscall.Mkfifo("pipe", 0o600))
 	wantErrors := map[string]string{
 		"empty": "", "absent": "", "absent/file": "create the directory", "other/file": "not a directory",
-		"other": "first line", "newer": "first line", "utf16": "UTF-8",
+		"other": "first line", "newer": "first line", "utf16": "UTF-8", "image": "first line",
 		"link": "regular file", "pipe": "regular file", ".": "regular file",
 	}
 	if os.Geteuid() != 0 {
@@ -51,6 +52,19 @@ func TestPrepareChecksTheFile(t *testing.T) {
 	}
 	if _, err := Prepare("empty", -1, slog.Default()); err == nil {
 		t.Error("a random port is accepted")
+	}
+}
+
+func TestFileOfZeros(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "clients")
+	testenv.Must(t, os.WriteFile(path, make([]byte, 4096), 0o600))
+	w := &world{t: t}
+	waker := testenv.MustGet[*Waker](t)(Prepare(path, port, slog.New(slog.NewTextHandler(&w.log, nil))))
+	waker.Start(w)
+	waker.Close()
+	w.wantOneLine("only zero bytes")
+	if got := contentOf(t, path); got != header+"\n" {
+		t.Errorf("the file has %q", got)
 	}
 }
 

@@ -59,8 +59,12 @@ func (h linuxHost) bind(p pairs.Pair) (socket, error) {
 	return socket(fd), nil
 }
 
-// bindShared binds fd so that the broker can still listen. SO_REUSEPORT would let a second broker
-// listen, too.
+// bindShared binds fd so that the broker can still listen.
+//
+// While the port has a socket of an earlier broker, even in TIME_WAIT, Linux compares each bind
+// with all sockets of the port. That takes seconds for thousands of clients. It skips the
+// comparison if this bind and the previous one have SO_REUSEPORT and the same address. The
+// broker's listener must not get that option: a second broker could then listen, too.
 func bindShared(fd int, local netip.AddrPort) error {
 	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		return err
@@ -69,13 +73,25 @@ func bindShared(fd int, local netip.AddrPort) error {
 	if err := unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &noLinger); err != nil {
 		return err
 	}
-	return unix.Bind(fd, sockaddr(local))
+	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
+		return err
+	}
+	if err := unix.Bind(fd, sockaddr(local)); err != nil {
+		return err
+	}
+	return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 0)
 }
 
 func (linuxHost) connect(s socket, p pairs.Pair) error {
 	err := unix.Connect(int(s), sockaddr(p.Remote))
-	if err == unix.EINPROGRESS {
+	if err == unix.ECONNABORTED { // this call has only cleared the previous, failed attempt
+		err = unix.Connect(int(s), sockaddr(p.Remote))
+	}
+	switch err {
+	case unix.EINPROGRESS:
 		return nil
+	case unix.EADDRNOTAVAIL:
+		return errStillConnected
 	}
 	return err
 }

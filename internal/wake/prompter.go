@@ -1,6 +1,7 @@
 package wake
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -13,9 +14,16 @@ const (
 	// Together, these allow 5,000 prompts a second. Each one makes a client reconnect.
 	stepInterval   = 20 * time.Millisecond
 	promptsPerStep = 100
-	// promptTimeout is how long the kernel repeats a SYN that gets no answer.
+	// promptTimeout limits all attempts for one client. The kernel repeats a SYN that gets no answer.
 	promptTimeout = 30 * time.Second
+	// retryWait follows a failed attempt. After a reboot, the link or a route may come up later
+	// than the broker.
+	retryWait = time.Second
 )
+
+// errStillConnected means that the client needs no prompt. It may be connected to an earlier broker
+// in lame duck mode.
+var errStillConnected = errors.New("this host still has the connection")
 
 // socket is a file descriptor.
 type socket int
@@ -24,6 +32,7 @@ type socket int
 type host interface {
 	maxSockets() int
 	bind(pairs.Pair) (socket, error)
+	// connect may be called again after a failed attempt.
 	connect(socket, pairs.Pair) error
 	// finished returns the sockets whose connect has ended. The error is nil if the client's
 	// address has answered.
@@ -35,7 +44,10 @@ type host interface {
 type prompt struct {
 	pair   pairs.Pair
 	socket socket
-	sentAt time.Time
+
+	deadline time.Time // zero before the first attempt
+	retryAt  time.Time // zero until an attempt has failed
+	err      error     // of the latest attempt that has failed
 }
 
 // prompter paces the prompts, and closes their sockets.
@@ -48,7 +60,7 @@ type prompter struct {
 	failed   tally // the kernel has refused to send, or has found no way to the client
 
 	mu     sync.Mutex
-	queued []prompt // guarded by mu
+	queued []prompt // guarded by mu; in the order of retryAt
 	sent   []prompt // guarded by mu
 }
 
@@ -73,11 +85,11 @@ var errTooMany = fmt.Errorf("the limit is %d clients, and half of the limit of o
 func (p *prompter) step(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.closeFinishedLocked(now)
+	p.checkSentLocked(now)
 	p.sendNextLocked(now)
 }
 
-func (p *prompter) closeFinishedLocked(now time.Time) {
+func (p *prompter) checkSentLocked(now time.Time) {
 	sockets := make([]socket, len(p.sent))
 	for i, s := range p.sent {
 		sockets[i] = s.socket
@@ -88,33 +100,56 @@ func (p *prompter) closeFinishedLocked(now time.Time) {
 		err, isFinished := finished[s.socket]
 		switch {
 		case err != nil:
-			p.failed.add(fmt.Errorf("connect to %v: %w", s.pair.Remote, err))
+			p.retryOrFailLocked(s, err, now)
 		case isFinished:
 			p.prompted++
-		case now.Sub(s.sentAt) >= promptTimeout:
+			p.host.close(s.socket)
+		case now.Before(s.deadline):
+			open = append(open, s)
+		case s.err != nil: // the kernel needs seconds to report an unreachable client again
+			p.fail(s, s.err)
+		default:
 			p.prompted++
 			p.silent++
-		default:
-			open = append(open, s)
-			continue
+			p.host.close(s.socket)
 		}
-		p.host.close(s.socket)
 	}
 	p.sent = open
 }
 
 func (p *prompter) sendNextLocked(now time.Time) {
-	n := min(len(p.queued), promptsPerStep)
-	for _, s := range p.queued[:n] {
+	for range promptsPerStep {
+		if len(p.queued) == 0 || now.Before(p.queued[0].retryAt) {
+			return
+		}
+		s := p.queued[0]
+		p.queued = p.queued[1:]
+		if s.deadline.IsZero() {
+			s.deadline = now.Add(promptTimeout)
+		}
 		if err := p.host.connect(s.socket, s.pair); err != nil {
-			p.failed.add(fmt.Errorf("connect to %v: %w", s.pair.Remote, err))
-			p.host.close(s.socket)
+			p.retryOrFailLocked(s, err, now)
 			continue
 		}
-		s.sentAt = now
 		p.sent = append(p.sent, s)
 	}
-	p.queued = p.queued[n:]
+}
+
+// retryOrFailLocked handles a failed attempt. The next one uses the same socket, because a new one
+// cannot be bound while the broker listens.
+func (p *prompter) retryOrFailLocked(s prompt, err error, now time.Time) {
+	if errors.Is(err, errStillConnected) || !now.Before(s.deadline) {
+		p.fail(s, err)
+		return
+	}
+	s.err = err
+	s.retryAt = now.Add(retryWait)
+	p.queued = append(p.queued, s)
+}
+
+func (p *prompter) fail(s prompt, err error) {
+	p.failed.add(fmt.Errorf("connect to %v: %w", s.pair.Remote, err))
+	p.host.close(s.socket)
 }
 
 func (p *prompter) isDone() bool {

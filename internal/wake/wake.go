@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,18 +42,23 @@ func Prepare(path string, port int, log *slog.Logger) (*Waker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wake file %s: %w", path, err)
 	}
+	log = log.With("file", path)
 	former, err := readFile(path)
-	if err != nil {
+	if errors.Is(err, errOnlyZeros) {
+		log.Warn("cannot prompt the former clients", "error", err)
+	} else if err != nil {
 		return nil, fmt.Errorf("wake file %s: %w", path, err)
 	}
-	return newWaker(host, former, uint16(port), diskFile(path), log.With("file", path)), nil
+	return newWaker(host, former, uint16(port), diskFile(path), log), nil
 }
 
 func newWaker(h host, former []pairs.Pair, port uint16, file storage, log *slog.Logger) *Waker {
 	w := &Waker{log: log}
 	w.prompter.host = h
 	w.recorder = recorder{port: port, file: file, log: log}
-	for _, p := range former {
+	// A bind can be slow if the previous one had another address.
+	byAddress := func(a, b pairs.Pair) int { return a.Local.Addr().Compare(b.Local.Addr()) }
+	for _, p := range slices.SortedStableFunc(slices.Values(former), byAddress) {
 		if p.Local.Port() != port {
 			w.skipped.add(errors.New("the broker had another port"))
 		} else if err := w.prompter.bind(p); err != nil {

@@ -32,16 +32,17 @@ type world struct {
 	t   *testing.T
 	log strings.Builder
 
-	mu       sync.Mutex // the test holds it, except in pass
-	open     int
-	connects int
-	answers  map[socket]error
-	present  []pairs.Pair
-	listings int
-	file     []pairs.Pair
-	saves    int
-	saveErr  error
-	saveTime time.Duration
+	mu         sync.Mutex // the test holds it, except in pass
+	open       int
+	connects   int
+	connectErr error
+	answers    map[socket]error
+	present    []pairs.Pair
+	listings   int
+	file       []pairs.Pair
+	saves      int
+	saveErr    error
+	saveTime   time.Duration
 }
 
 func (w *world) locked(f func()) {
@@ -65,11 +66,16 @@ func (w *world) bind(p pairs.Pair) (socket, error) {
 }
 
 func (w *world) connect(socket, pairs.Pair) error {
-	w.locked(func() { w.connects++ })
-	return nil
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.connects++
+	return w.connectErr
 }
 
-func (w *world) finished([]socket) map[socket]error { return w.answers }
+func (w *world) finished([]socket) (answers map[socket]error) {
+	w.locked(func() { answers = w.answers })
+	return answers
+}
 
 func (w *world) Changes() (n uint64) {
 	w.locked(func() { n = uint64(len(w.present)) })
@@ -156,10 +162,40 @@ func TestUnansweredPairsStayInTheFile(t *testing.T) {
 		w.present = []pairs.Pair{client(9)}
 		waker.Start(w)
 		w.pass(promptTimeout - 1)
-		w.wantFile(client(3), client(9))
+		w.wantFile(client(2), client(3), client(9))
 		w.pass(2 * recordInterval)
 		w.wantFile(client(9))
 	}).wantOneLine(`prompted=2 silent=1 failed=1 error="connect to 198.51.100.7:2: no route"`)
+}
+
+func TestFailedAttemptsAreRepeated(t *testing.T) {
+	noRoute := errors.New("no route")
+	for name, tc := range map[string]struct {
+		connectErr            error
+		answers, laterAnswers map[socket]error
+		connects              int
+		log                   string
+	}{
+		"the route comes late":     {noRoute, nil, map[socket]error{1: nil}, 6, "prompted=1 silent=0\n"},
+		"the link comes late":      {nil, map[socket]error{1: noRoute}, map[socket]error{1: nil}, 6, "prompted=1 silent=0\n"},
+		"the last attempt is open": {noRoute, nil, nil, 6, "prompted=0 silent=0 failed=1"},
+		"still connected":          {errStillConnected, nil, nil, 1, "prompted=0 silent=0 failed=1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWaker(t, clients(1), func(w *world, waker *Waker) {
+				w.connectErr = tc.connectErr
+				w.answers = tc.answers
+				waker.Start(w)
+				w.pass(5*retryWait - 1)
+				w.connectErr = nil
+				w.answers = tc.laterAnswers
+				w.pass(promptTimeout)
+				if w.connects != tc.connects {
+					t.Errorf("%d connects, want %d", w.connects, tc.connects)
+				}
+			}).wantOneLine(tc.log)
+		})
+	}
 }
 
 func TestSkippedPairs(t *testing.T) {
