@@ -14,7 +14,7 @@ import (
 )
 
 // ConsumeErrHandler returns an option for Consume, like jetstream.ConsumeErrHandler. It also
-// repairs a consumer that receives nothing although its connection is healthy:
+// repairs a pull consumer that receives nothing although its connection is healthy:
 //
 //	onError := func(_ jetstream.ConsumeContext, err error) { log.Print(err) }
 //	consumer.Consume(handle, guard.ConsumeErrHandler(nc, onError))
@@ -35,6 +35,9 @@ import (
 //     doubles each time, up to an hour.
 //   - nats.go drains, or has nats.NoReconnect.
 //
+// It never closes the connection for a push consumer. Its misses prove nothing: the server sends
+// each heartbeat to only one member of a deliver group.
+//
 // Call ConsumeErrHandler once for each call of Consume. The heartbeat must be 30 s or less.
 //
 // handler gets all errors, and may be nil. After a miss, the checks delay its call by up to a round
@@ -42,8 +45,7 @@ import (
 //
 // The price: a cluster that has lost most of its servers looks like a server that is cut off. The
 // guard then closes a working connection, and its other subscriptions miss messages during the
-// reconnect. The same happens if a push consumer has no leader, because the guard can request only
-// the info of a pull consumer.
+// reconnect.
 //
 // To Consume an ordered consumer in a cluster, also set
 // jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it, the consumer may stay silent
@@ -54,7 +56,11 @@ func ConsumeErrHandler(
 ) jetstream.ConsumeErrHandler {
 	w := &consumerWatch{nc: nc, now: time.Now}
 	return func(c jetstream.ConsumeContext, err error) {
-		w.report(err, consumerView(natsprivate.ConsumerOf(c)))
+		view := consumerView(natsprivate.ConsumerOf(c))
+		isPull := view.JS != nil // only a pull consumer's context refers to its consumer
+		if isPull {
+			w.report(err, view)
+		}
 		if handler != nil {
 			handler(c, err)
 		}
@@ -70,7 +76,8 @@ func ConsumeErrHandler(
 // An error does not identify its consumer. So the connection stays while any subscription receives
 // messages or has a busy handler. The server's status "no responders" counts as a message here. The
 // guard cannot request the consumer's info either: a consumer without a leader, or with its maximum
-// of waiting requests, can close a connection that receives nothing else.
+// of waiting requests, can close a connection that receives nothing else. Do not pass the errors
+// of a push consumer with a deliver group: its healthy members miss heartbeats, too.
 func ConsumerErrors(nc *nats.Conn) func(err error) (hasClosed bool) {
 	w := &consumerWatch{nc: nc, now: time.Now}
 	return func(err error) bool { return w.report(err, consumerView{}) }

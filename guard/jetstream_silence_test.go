@@ -1,7 +1,9 @@
 package guard_test
 
 import (
+	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,6 +108,29 @@ func TestSilentConsumers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member of a deliver group gets no heartbeats while the server sends them to the others.
+func TestSilentPushConsumer(t *testing.T) {
+	const info = `{"name":"c","config":{"deliver_subject":"d","deliver_group":"g","idle_heartbeat":5000000000}}`
+	virtualtime.Test(t, func(t *testing.T) {
+		nc, r := connectInMemory(t, natstest.Start(t), guard.Config{})
+		testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("api.>", func(m *nats.Msg) { _ = m.Respond([]byte(info)) }))
+		js := testenv.MustGet[jetstream.JetStream](t)(jetstream.NewWithAPIPrefix(nc, "api"))
+		consumer := testenv.MustGet[jetstream.PushConsumer](t)(js.PushConsumer(t.Context(), "S", "c"))
+		var misses atomic.Int64
+		onError := guard.ConsumeErrHandler(nc, func(_ jetstream.ConsumeContext, err error) {
+			if errors.Is(err, jetstream.ErrNoHeartbeat) {
+				misses.Add(1)
+			}
+		})
+		running := testenv.MustGet[jetstream.ConsumeContext](t)(consumer.Consume(func(jetstream.Msg) {}, onError))
+		defer running.Stop()
+		time.Sleep(55 * time.Second)
+		if misses.Load() != 5 || r.count(connection.EventLost) > 0 {
+			t.Errorf("%d misses, want 5 and no closed connection:\n%v", misses.Load(), r)
+		}
+	})
 }
 
 // nats.go reports misses while heartbeats wait for a slow handler.

@@ -30,7 +30,7 @@
 //	  without:  Stats.Dropped may lack its last drops, and guard.Subscription.Dropped is 0 then
 //	jetstream.ConsumeContext: subscription, consumer, and the consumer's js, stream and name
 //	  for:      finding out why a consumer misses heartbeats
-//	  without:  ConsumeErrHandler works as ConsumerErrors does
+//	  without:  ConsumeErrHandler never reconnects
 //
 // # Fields for a subscription at two servers
 //
