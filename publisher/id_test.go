@@ -15,10 +15,11 @@ func TestIDs(t *testing.T) {
 	var p, other ids
 	p.init()
 	other.init()
-	last := ""
+	first := p.text()
+	last := first
 	for n := range 1000 {
 		if n == 500 {
-			p.count.Store(1 << 40) // every digit has its turn
+			p.count.Add(1<<32 - 600) // the low half overflows soon
 		}
 		block := p.appendBlock([]byte("front"))[len("front"):]
 		want := Header{}
@@ -38,6 +39,8 @@ func TestIDs(t *testing.T) {
 		switch {
 		case err != nil || read.String() != id || read.Version() != 8 || read.Variant() != uuid.RFC4122:
 			t.Fatalf("%q is no UUID of version 8: %v", id, err)
+		case !strings.HasSuffix(id[:lowOffset], "-8000-0000"):
+			t.Fatalf("%s lacks the fixed digits", id)
 		case id <= last:
 			t.Fatalf("%s came behind %s", id, last)
 		case header.Get("A") != want.Get("A") || len(header) != 1+len(want):
@@ -45,8 +48,8 @@ func TestIDs(t *testing.T) {
 		}
 		last = id
 	}
-	if id := string(other.appendBlock(nil)[idOffset:]); strings.HasPrefix(id, last[:countOffset]) {
-		t.Errorf("two publishers have the ids %s and %s", id, last)
+	if id := string(other.appendBlock(nil)[idOffset:]); strings.HasPrefix(id, first[:lowOffset]) {
+		t.Errorf("two publishers have the ids %s and %s", id, first)
 	}
 }
 

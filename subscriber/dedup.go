@@ -14,6 +14,7 @@ type recentIDs struct {
 	ids  map[string]struct{}
 	ring []idTime // ring buffer; the oldest is at head
 	head int
+	key  []byte // the buffer of keyOf
 }
 
 // idTime is a message ID, and when it was added.
@@ -28,6 +29,34 @@ func newRecentIDs(o options) *recentIDs {
 		return nil
 	}
 	return &recentIDs{max: o.maxIDs, window: o.idWindow, ids: make(map[string]struct{})}
+}
+
+// keyOf returns the ID under which a message is remembered. The result is valid until the next call.
+//
+// A generated ID applies to one subject: a program that forwards the message to another subject copies the ID with the
+// header. An ID that the program has set applies to all subjects, as in a stream.
+func (r *recentIDs) keyOf(id, subject []byte) []byte {
+	if !isGeneratedID(id) {
+		return id
+	}
+	r.key = append(r.key[:0], id...)
+	r.key = append(r.key, "\r\n"...) // no ID contains this
+	r.key = append(r.key, subject...)
+	return r.key
+}
+
+// isGeneratedID reports whether id has the form of the IDs that package publisher generates.
+func isGeneratedID(id []byte) bool {
+	const form = "xxxxxxxx-xxxx-8xxx-8000-0000xxxxxxxx"
+	if len(id) != len(form) {
+		return false
+	}
+	for i, c := range id {
+		if form[i] != 'x' && form[i] != c {
+			return false
+		}
+	}
+	return true
 }
 
 // checkAndAdd reports whether id was added within the window. If not, it adds id. A duplicate does not extend the

@@ -289,6 +289,38 @@ func TestDropRepeats(t *testing.T) {
 	})
 }
 
+// A message is forwarded twice to another subject, with its header.
+func TestDropRepeatsOfForwardedMessages(t *testing.T) {
+	t.Parallel()
+	url := urlOf(natsserver.Start(t, server.Options{}))
+	sub := connect(t, url, subscriber.Config{})
+	pub := connectPublisher(t, url, publisher.Config{Confirmed: true})
+	s := mustSubscribe(t, sub, "*", subscriber.DropRepeats(100, time.Hour))
+	flush(t, sub)
+	for _, tc := range []struct {
+		header publisher.Header
+		want   []string
+	}{
+		{nil, []string{"forwarded", "end"}},
+		{publisher.Header{"Trace": {"1"}}, []string{"forwarded", "end"}},
+		{publisher.Header{"Nats-Msg-Id": {"order 7"}}, []string{"end"}},
+		{publisher.Header{"Nats-Msg-Id": {"3f9a61c2-77d0-8b14-8000-52e6c90a1d48"}}, []string{"end"}},
+	} {
+		testenv.Must(t, pub.PublishMsg(within(t), &publisher.Msg{Subject: "new", Header: tc.header}))
+		m := take(t, s, 1)[0]
+		m.Subject = "forwarded"
+		for range 2 {
+			testenv.Must(t, pub.PublishMsg(within(t), m.Message()))
+		}
+		publish(t, pub, "end", "")
+		for _, want := range tc.want {
+			if got := take(t, s, 1)[0].Subject; got != want {
+				t.Fatalf("header %v: got %s, want %s", tc.header, got, want)
+			}
+		}
+	}
+}
+
 // If a loop ends, the next loop gets the remaining messages.
 func TestConcurrentLoops(t *testing.T) {
 	t.Parallel()

@@ -303,13 +303,15 @@ func (q *msgQueue) checkAndAddID(b *block, i int) bool {
 	return ok && q.recentIDs.checkAndAdd(id, time.Now())
 }
 
-// idOf returns the message ID. ok is false without an ID, or without DropRepeats. The caller holds mu.
+// idOf returns the message's key in recentIDs. ok is false without a message ID, or without DropRepeats. The caller
+// holds mu while it uses id.
 func (q *msgQueue) idOf(b *block, i int) (id []byte, ok bool) {
 	if q.recentIDs == nil || b.entries[i].header == 0 {
 		return nil, false
 	}
-	_, _, header, _ := b.parts(i)
-	return wire.FindHeader(header, msgID)
+	subject, _, header, _ := b.parts(i)
+	id, ok = wire.FindHeader(header, msgID)
+	return q.recentIDs.keyOf(id, subject), ok
 }
 
 // close ends the queue: no more messages are queued. If keep is true, receivers still get the queued messages,

@@ -113,8 +113,13 @@ func Concurrency(n int) Option { return Option{func(o *options) { o.concurrency 
 
 // DropRepeats drops a message whose Nats-Msg-Id header is the same as that of an earlier one. It remembers the last n
 // message IDs, each for the duration window. n is at most 16,777,216. A publisher with Config.Confirmed sets this
-// header, and may send a message twice. With DropRepeats, that message is handled once. Stats.Repeats counts the
-// dropped messages.
+// header, and may send a message twice. Stats.Repeats counts the dropped messages.
+//
+// An ID that your program has set applies to all subjects. An ID that Vigil's publisher has generated applies to each
+// subject separately, so a message that is forwarded to another subject with its header is not dropped.
+//
+// Each subscription remembers only the IDs that it has received. In a queue group, the second copy may go to another
+// member, and the message is then handled twice.
 func DropRepeats(n int, window time.Duration) Option {
 	return Option{func(o *options) { o.dropRepeats, o.maxIDs, o.idWindow = true, n, window }}
 }
