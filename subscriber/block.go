@@ -1,6 +1,7 @@
 package subscriber
 
 import (
+	"slices"
 	"sync"
 
 	"vigil/internal/wire"
@@ -13,7 +14,7 @@ import (
 // ones if there are more messages. So the memory of a queue is at most a small multiple of what its messages need.
 type block struct {
 	// Fixed after construction.
-	size int // index in blockPools
+	size int // index in blockPools, or exactSize
 
 	// Written by the connection's reader before the block is queued.
 	entries []entry
@@ -49,6 +50,8 @@ const (
 	blockSizes = 4
 	// bytesPerMessage is the space for each message in a block.
 	bytesPerMessage = 256
+	// exactSize marks a block without free space, which belongs to no pool.
+	exactSize = -1
 )
 
 // blockPools has the unused blocks of each size.
@@ -64,9 +67,18 @@ func newBlock(size int) *block {
 	return b
 }
 
-// release removes one reference. When none is left, the block returns to its pool. The caller holds msgQueue.mu.
+// shrink returns a copy of b without free space, and releases b. b must not be queued yet.
+func (b *block) shrink() *block {
+	exact := &block{size: exactSize, entries: slices.Clone(b.entries), bytes: slices.Clone(b.bytes), large: b.large, refs: 1}
+	b.release()
+	return exact
+}
+
+// release removes one reference. When none is left, the block returns to its pool. If the block was queued, the caller
+// holds msgQueue.mu.
 func (b *block) release() {
-	if b.refs--; b.refs > 0 {
+	b.refs--
+	if b.refs > 0 || b.size == exactSize {
 		return
 	}
 	b.entries, b.bytes, b.large = b.entries[:0], b.bytes[:0], nil

@@ -13,12 +13,22 @@ import (
 	"vigil/internal/client"
 )
 
-// Defaults for [Config].
 const (
-	// DefaultMaxPending is the default of Config.MaxPending, in messages.
+	// DefaultMaxPending is a value for Config.MaxPending, in messages.
+	//
+	// Deprecated: The default is 1,048,576 messages. Leave Config.MaxPending at 0 to get it.
 	DefaultMaxPending = 65536
-	// DefaultMaxPendingBytes is the default of Config.MaxPendingBytes.
+	// DefaultMaxPendingBytes is a value for Config.MaxPendingBytes.
+	//
+	// Deprecated: The default is 128 MiB. Leave Config.MaxPendingBytes at 0 to get it.
 	DefaultMaxPendingBytes = 64 << 20
+)
+
+// With these defaults, a queue takes a publisher's whole reconnect buffer, which arrives at once after an outage. Its
+// 8 MiB hold up to 762,600 messages, which count as 94 MiB with entryOverhead.
+const (
+	defaultMaxPending      = 1 << 20
+	defaultMaxPendingBytes = 128 << 20
 )
 
 // Config configures a Subscriber. Set what you need: the zero value of each field is its
@@ -42,7 +52,8 @@ type Config struct {
 
 	// MaxPending and MaxPendingBytes limit the messages that are queued for one subscription. The package comment
 	// describes what happens when the queue is full. The option MaxPending changes the limits of one subscription. 0
-	// is 65,536 messages and 64 MiB; a negative value is no limit.
+	// is 1,048,576 messages and 128 MiB; a negative value is no limit. A message counts as its size plus 128 bytes. The
+	// defaults have space for all that one publisher with the default AwayBuffer has queued during an outage.
 	MaxPending, MaxPendingBytes int
 
 	// NoStandby closes a stale connection at once. Without it, the client first connects to another server. Until
@@ -143,10 +154,10 @@ func (c Config) withDefaults() Config {
 		c.Heartbeat = heartbeat.Default()
 	}
 	if c.MaxPending == 0 {
-		c.MaxPending = DefaultMaxPending
+		c.MaxPending = defaultMaxPending
 	}
 	if c.MaxPendingBytes == 0 {
-		c.MaxPendingBytes = DefaultMaxPendingBytes
+		c.MaxPendingBytes = defaultMaxPendingBytes
 	}
 	return c
 }

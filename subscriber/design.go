@@ -19,9 +19,10 @@
 // # Memory
 //
 // Queued messages are stored in blocks that are reused. If messages arrive one at a time and are much smaller than
-// 256 bytes, the blocks take several times the bytes that MaxPendingBytes counts. Messages that are returned together
-// share up to 12 KiB: see slab. With Reuse, a message without headers and reply subject allocates no memory. To
-// measure both, and nats.go for comparison:
+// 256 bytes, the blocks take several times the bytes that MaxPendingBytes counts. So while a queue has more than 65,536
+// messages, it gets new blocks of the exact size. Messages that are returned together share up to 12 KiB: see slab.
+// With Reuse, a message without headers and reply subject allocates no other memory.
+// To measure both, and nats.go for comparison:
 //
 //	vigil-lab bench --scenario client-receive,client-handler
 //

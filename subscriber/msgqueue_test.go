@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/client"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
@@ -73,6 +74,41 @@ func numbers(from, to int) []string {
 		all = append(all, fmt.Sprint(i))
 	}
 	return all
+}
+
+func TestDefaultQueueTakesAPublishersBacklog(t *testing.T) {
+	for _, size := range []int{0, 100, 5000, 1 << 20} {
+		q := newQueue(t, Config{}, DropNewest())
+		payload := strings.Repeat("x", size)
+		backlog := client.DefaultAwayBuffer / len(fmt.Sprintf("PUB s %d\r\n%s\r\n", size, payload))
+		op := message("s", "", "", payload)
+		for i := range backlog {
+			q.receive(op)
+			if i%1000 == 0 {
+				q.subscriber.queueRead()
+			}
+		}
+		q.subscriber.queueRead()
+		if queued, _, _ := q.queue.size(); queued != backlog {
+			t.Errorf("size %d: %d of %d messages are queued", size, queued, backlog)
+		}
+	}
+}
+
+func TestLongQueueShrinksItsBlocks(t *testing.T) {
+	q := newQueue(t, Config{})
+	first := numbers(0, shrinkAbove+1)
+	second := append(numbers(0, 100), strings.Repeat("large", 5000))
+	q.read(first...)
+	q.read(second...)
+	q.read("last")
+	ranges := q.queue.ranges.ranges
+	if space := cap(ranges[len(ranges)-1].block.bytes); space > 16 {
+		t.Errorf("the last message takes %d bytes", space)
+	}
+	if !slices.Equal(q.takeAll(), slices.Concat(first, second, []string{"last"})) {
+		t.Error("the messages have changed")
+	}
 }
 
 func TestOverflow(t *testing.T) {

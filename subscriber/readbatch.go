@@ -13,6 +13,10 @@ type readBatch struct {
 	received int64        // messages of all reads, for MaxMessages
 }
 
+// shrinkAbove is the length of a queue above which saving memory matters more than reusing it. A million small messages
+// would take about 400 MB in reusable blocks.
+const shrinkAbove = 1 << 16
+
 // receive is called by the connection's reader for each message. The reader reuses the memory of op.
 func (s *Subscription) receive(op *wire.Op) {
 	in := &s.readBatch
@@ -42,6 +46,11 @@ func (s *Subscriber) queueRead() {
 // options of the subscription require.
 func (s *Subscription) queueRead() {
 	in, q := &s.readBatch, s.queue
+	if queued, _, _ := q.size(); queued > shrinkAbove {
+		for i, b := range in.blocks {
+			in.blocks[i] = b.shrink()
+		}
+	}
 	for _, b := range in.blocks {
 		in.ranges = append(in.ranges, blockRange{b, 0, len(b.entries)})
 	}

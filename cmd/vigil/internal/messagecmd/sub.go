@@ -48,10 +48,6 @@ const (
 	idLifetime    time.Duration = math.MaxInt64
 )
 
-// maxQueued limits the queue of each subscription, in bytes. After an outage, vigil pub sends its buffer of 8 MiB at once.
-// That is up to 760,000 messages, each of which counts as 128 bytes more in the queue.
-const maxQueued = 128 << 20
-
 // options returns the options for each subscription.
 func (f subscriptionFlags) options() []subscriber.Option {
 	options := []subscriber.Option{subscriber.Reuse()} // the printer keeps no message
@@ -102,6 +98,8 @@ flowing and the first one is 300 ms late with an answer. --no-second-line turns 
 
 --drop-repeats prints a message only once if it arrives again with the same Nats-Msg-Id
 header, as from 'vigil pub --confirmed'. It remembers the last 250,000 IDs of each SUBJECT.
+An ID that Vigil has generated counts as a repeat only on the same subject. With --queue,
+the second copy may go to another member, which prints it, too.
 
 With --json, a message is an object with type, time, subject, reply, header, status
 and data, or base64 in place of data if the payload is not UTF-8. Empty fields are
@@ -206,8 +204,6 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	if err != nil {
 		return err
 	}
-	conn.MaxPending = -1 // no limit on the number of messages
-	conn.MaxPendingBytes = maxQueued
 	var last lastAttempt
 	conn.OnEvent = last.record(conn.OnEvent)
 	sub, err := conn.Subscriber(ctx, "vigil sub")
