@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/liveness"
@@ -138,4 +139,27 @@ func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The program's own server is frozen, so the request and its reply use the extra connection.
+func TestCloseIncludesRepliesOnTheExtraConnection(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2)
+	nc, r := connectWith(t, servers[0].URL()+","+servers[1].URL(), guard.Config{Heartbeat: never}, nats.DontRandomize())
+	jobs := make(chan *nats.Msg, 1)
+	testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "jobs", jobs))
+	r.await(connection.EventProtected, 1)
+	requester := testenv.MustGet[*nats.Conn](t)(natsConnect(servers[1].URL()))
+	defer requester.Close()
+	servers[0].Freeze(t)
+	testenv.Must(t, requester.PublishRequest("jobs", "replies", nil))
+	job := testenv.Await(t, "the job", jobs)
+
+	servers[1].Freeze(t)
+	testenv.Must(t, job.Respond(nil))
+	nc.Close()
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 1 || nc.Stats().OutMsgs != 0 {
+		t.Errorf("the event does not count a reply of the extra connection: %v", e)
+	}
 }

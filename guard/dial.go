@@ -51,6 +51,7 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	}
 	g.mu.Lock()
 	g.numDials++
+	g.recordFailedLoginLocked()
 	if nc := g.client.Conn(); nc != nil { // nats.MaxReconnects may come after guard.Option
 		continueAfterRefusals(&nc.Opts)
 	}
@@ -74,6 +75,23 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	c := transport.New(transportHost{g}, g.client, d)
 	g.onDialled(c)
 	return c, nil
+}
+
+// recordFailedLoginLocked is called when nats.go dials. If its last attempt has failed in the
+// login, no handler has got that error.
+func (g *guard) recordFailedLoginLocked() {
+	if g.latest == nil {
+		return
+	}
+	observed := g.latest.TakeLoginError()
+	nc := g.client.Conn()
+	switch {
+	case observed == nil:
+	case nc != nil:
+		g.lastErr = natsprivate.LastErrorLocked(nc, observed)
+	case g.lastErr != nil || g.hooks.options.RetryOnFailedConnect: // else Connect returns it
+		g.lastErr = observed
+	}
 }
 
 // isUsedTwice reports whether a dial comes from a second nats.Conn, for example because the program

@@ -26,6 +26,8 @@ type deferredEvents struct {
 	// lost is the EventLost for a transport that nats.go has closed before follow began. It waits
 	// until that is known not to be the program's Close.
 	lost *connection.Event
+	// protection is the latest event about the protection. It waits for EventConnected.
+	protection *connection.Event
 }
 
 func (g *guard) setStateLocked(state connection.State, since time.Time) {
@@ -154,6 +156,17 @@ func (g *guard) emitConnectedLocked(c *transport.Conn) {
 		g.outage.describe(e, c)
 	}
 	g.events.emit(*e)
+	if g.deferred.protection != nil {
+		g.events.emit(*g.deferred.protection)
+		g.deferred.protection = nil
+	}
+}
+
+// isStartingLocked reports whether EventConnected is still to come.
+func (g *guard) isStartingLocked() bool {
+	e := g.deferred.connected
+	isDeferred := e != nil && e.Kind == connection.EventConnected
+	return isDeferred || g.current.State == connection.StateConnecting
 }
 
 // reportResumedLocked carries out lines.ReportResumed.

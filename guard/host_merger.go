@@ -41,6 +41,7 @@ func (g mergerHost) Servers(now time.Time) twolines.Servers {
 	defer g.mu.Unlock()
 	return twolines.Servers{
 		Own:        g.current.Server,
+		IsStarting: g.isStartingLocked(),
 		IsOwnKnown: g.known.id != "",
 		Silent:     g.order.silent.Except("", now),
 		SearchErr:  g.driver.spareRefusalLocked(),
@@ -54,7 +55,11 @@ func (g mergerHost) SetStatus(s twolines.Status, e *connection.Event) {
 	g.current.Protection = s.Protection
 	g.current.ProtectionErr = s.ProtectionErr
 	g.current.SecondLine = s.SecondLine
-	if e != nil && !g.isClosedLocked() {
+	switch {
+	case e == nil, g.isClosedLocked():
+	case g.isStartingLocked():
+		g.deferred.protection = e
+	default:
 		g.events.emit(*e)
 	}
 }
@@ -78,7 +83,7 @@ func (g *guard) obstacleLocked() error {
 	switch {
 	case g.hooks.options.NoEcho:
 		return errNoEcho
-	case known.id == "": // too early to know
+	case known.inUse == "": // too early to know; during a reconnect, the last server counts
 		return nil
 	case !liveness.MayHaveSecond(known.cluster, known.name, len(known.Servers)):
 		return connection.ErrNoCluster

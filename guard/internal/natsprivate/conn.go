@@ -151,6 +151,15 @@ func IsConnectedLocked(nc *nats.Conn) bool {
 	return status != nil && *status == nats.CONNECTED
 }
 
+// LastErrorLocked is nc.LastError while nats.go holds its lock. It returns fallback if the error
+// cannot be read.
+func LastErrorLocked(nc *nats.Conn, fallback error) error {
+	if err := field[error](reflect.ValueOf(nc), "err"); err != nil {
+		return *err
+	}
+	return fallback
+}
+
 func writeBuffer(nc *nats.Conn) *[]byte {
 	return field[[]byte](pointerField(reflect.ValueOf(nc), "bw"), "bufs")
 }

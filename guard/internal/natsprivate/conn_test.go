@@ -26,6 +26,9 @@ func TestFieldsThatAreOnlyRead(t *testing.T) {
 	if !IsConnectedLocked(nc) {
 		t.Error("Conn.status is missing")
 	}
+	if LastErrorLocked(nc, nats.ErrInvalidArg) != nil {
+		t.Error("Conn.err is missing")
+	}
 	if all, _ := Subscriptions(nc, Wait); len(all) != 1 || all[0] != sub {
 		t.Errorf("the subscriptions are %v", all)
 	}

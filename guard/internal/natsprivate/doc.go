@@ -18,6 +18,9 @@
 //	Conn.status
 //	  for:      distinguishing ForceReconnect from an error
 //	  without:  ForceReconnect closes the socket at once, and can lose the messages in it
+//	Conn.err
+//	  for:      the reason of a failed login in EventRetrying
+//	  without:  the event has only the server's -ERR, and only without TLS
 //	Conn.subs, Conn.subsMu
 //	  for:      finding queue groups, and handlers that hang
 //	  without:  each outage counts as a risk for queue groups; Report.HangsSince stays zero;

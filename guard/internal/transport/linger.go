@@ -7,7 +7,7 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// progressInterval is how often the kernel is asked about a half-closed socket.
+// progressInterval is how often drain reads the TCP_INFO of a half-closed socket.
 const progressInterval = 10 * time.Millisecond
 
 // lingerWait limits the wait for a server to read a half-closed socket.

@@ -2,7 +2,9 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +26,10 @@ type login struct {
 	isOver       atomic.Bool
 
 	bytes int64 // writer.bytes at the end
+
+	// nats.go's lock guards these, also after isOver.
+	refusal      string // the text of an -ERR that TLS does not hide
+	isErrorTaken bool
 }
 
 // HasTriedLogin reports whether the login is over. It may have failed.
@@ -47,9 +53,24 @@ func HasLimitError(data []byte) bool {
 	return found && liveness.IsConnectionLimit(errors.New(string(text)))
 }
 
+// TakeLoginError is called when nats.go dials again. Unless c was watched, its login has probably
+// failed. The first call then returns the reason, as far as c has seen it.
+func (c *Conn) TakeLoginError() error {
+	if c.IsWatched() || c.login.isErrorTaken {
+		return nil
+	}
+	c.login.isErrorTaken = true
+	return fmt.Errorf("the login has failed: %.200s",
+		cmp.Or(c.login.refusal, "nats.Conn.LastError has the reason"))
+}
+
 func (c *Conn) observeLoginRead(data []byte) {
 	if !c.login.hasLine {
 		c.observeFirstLine(data)
+	}
+	if _, rest, isRefused := bytes.Cut(data, []byte("-ERR '")); isRefused {
+		text, _, _ := bytes.Cut(rest, []byte("'"))
+		c.login.refusal = string(text)
 	}
 	if HasLimitError(data) {
 		c.login.isServerFull.Store(true)

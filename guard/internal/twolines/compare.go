@@ -93,7 +93,7 @@ func (m *Merger) reportLocked(round merge.Round, sum merge.Summary) {
 	mayGetInStep := round.HasSpare || isBeforeSearch
 
 	f := sum.Protection
-	f.IsJoining = mayGetInStep && !round.IsOwnLost
+	f.IsJoining = servers.IsStarting || mayGetInStep && !round.IsOwnLost
 	f.Own = servers.Own
 	f.SearchErr = servers.SearchErr
 	f.SilentServers = servers.Silent

@@ -37,6 +37,7 @@ type Host interface {
 // Servers has the host's knowledge of the cluster.
 type Servers struct {
 	Own        string   // the name of the program's server
+	IsStarting bool     // the first connection is not reported yet, so no search has failed
 	IsOwnKnown bool     // a search could recognize that server
 	Silent     []string // servers that were left recently because they were silent
 	SearchErr  error    // why a second server refuses the login, or nil
