@@ -86,6 +86,14 @@ func (s *session) closeClient() {
 	s.client.closeWrite()
 }
 
+// resetClient makes the client's writes fail. writeErr is the error of a write to the server, or nil.
+func (s *session) resetClient(writeErr error) {
+	if writeErr != nil { // relayServer may not have seen the loss
+		s.end(lossOf(writeErr, ""))
+	}
+	s.client.reset()
+}
+
 // releaseClient closes the client's socket after the relays have ended. If the client hangs, the socket stays open until
 // it wakes up or ends. Otherwise the proxy could not tell it from a program that has gone.
 func (s *session) releaseClient(isCutOff bool) {

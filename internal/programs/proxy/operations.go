@@ -24,6 +24,10 @@ func (s *session) relayClient(r *relay) error {
 		s.proxy.status.sent.add(messages)
 		if err != nil {
 			s.startLinger() // relayServer may wait for the client, and cannot see that the server is gone
+			s.cutoff.fail()
+		}
+		if messages.Messages > 0 && s.lingers.Load() {
+			s.cutoff.schedule(func() { s.resetClient(err) })
 		}
 		if !s.server.spool.isLeft.Load() { // otherwise a client that ignores the FIN would never reconnect
 			s.extendLinger(err)
@@ -41,6 +45,10 @@ func (s *session) relayClient(r *relay) error {
 			s.hasPinged.Store(true)
 		case wire.Sub:
 			s.withSubs(func(subs *subscriptions) { subs.add(op.SID, len(op.Queue) > 0) })
+			select {
+			case s.subs.added <- struct{}{}:
+			default:
+			}
 		case wire.Unsub:
 			s.withSubs(func(subs *subscriptions) { subs.remove(op.SID, op.Max) })
 		}

@@ -115,6 +115,13 @@ func (p *peer) closeWrite() {
 	p.writeErr = cmp.Or(p.writeErr, errAfterFIN)
 }
 
+// hasReadAll is called after the peer's FIN. With unread data, the peer would have sent a reset. But it may have closed
+// before the last data arrived.
+func (p *peer) hasReadAll() bool { return p.hasSentAll.Load() && !liveness.HasDataBeforeFIN(p.Conn) }
+
+// reset closes the connection, so that the peer's next write fails.
+func (p *peer) reset() { _ = liveness.Reset(p.Conn) } // if this reset is lost, that write causes another
+
 var errAfterFIN = errors.New("the proxy has ended its output")
 
 var pingLine = []byte("PING\r\n")

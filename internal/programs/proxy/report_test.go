@@ -65,7 +65,7 @@ func TestClientThatHangsIsNotReady(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	p := start(t, Config{Servers: natstest.Start(t).URL()})
-	c := login(t, p.url, "")
+	c := login(t, p.url, "SUB a 1\r\n")
 	p.awaitReady(t, http.StatusServiceUnavailable, "the client does not answer PINGs")
 	if deaf, hangs := p.metric(t, "deaf_for_seconds", ""), p.metric(t, "hangs_for_seconds", ""); deaf != 0 || hangs == 0 {
 		t.Errorf("deaf for %v s, hangs for %v s", deaf, hangs)

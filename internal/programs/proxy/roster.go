@@ -39,6 +39,14 @@ type clientState struct {
 
 func (c *clientState) hangs() bool { return !c.hangsSince.IsZero() }
 
+// stuckSince is hangsSince for the health checks. A healthy program without subscriptions may never read.
+func (c *clientState) stuckSince(s *session) time.Time {
+	if !c.hangs() || !s.interest().hasSubs {
+		return time.Time{}
+	}
+	return c.hangsSince
+}
+
 func newRoster() roster {
 	return roster{
 		clients: make(map[*session]*clientState), retries: make(map[*session]bool), lost: make(map[*session]*clientState),
@@ -126,14 +134,14 @@ func (r *roster) count(expected []string) census {
 	for s, c := range r.clients {
 		if c != nil && !r.isAbandoned(s) {
 			n.loggedIn++
-			n.add(c.id, c.hangsSince)
+			n.add(c.id, c.stuckSince(s))
 		}
 	}
 	hanging := make(map[identity]int)
 	for s, c := range r.lost {
 		if c.hangs() && (s.isUsed() || r.awaits(c.id)) {
 			hanging[c.id]++
-			n.add(c.id, c.hangsSince)
+			n.add(c.id, c.stuckSince(s))
 		}
 	}
 	for id, times := range r.missing {

@@ -19,16 +19,15 @@ func TestClientHangsAfterItsServerHasClosedIt(t *testing.T) {
 		end     func(*testing.T, *running, *fakeServer, *rawconn.Conn)
 		missing int
 	}{
-		"is killed":        {func(_ *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { c.Close() }, 1},
-		"wakes up":         {func(t *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { testenv.Must(t, c.Send("PONG\r\n")) }, 1},
-		"had abandoned it": {func(t *testing.T, p *running, s *fakeServer, _ *rawconn.Conn) { answerPings(s.login(t, p)) }, 0},
-		"proxy stops":      {func(t *testing.T, p *running, _ *fakeServer, _ *rawconn.Conn) { testenv.Must(t, p.stop()) }, 1},
+		"is killed":   {func(_ *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { c.Close() }, 1},
+		"wakes up":    {func(t *testing.T, _ *running, _ *fakeServer, c *rawconn.Conn) { testenv.Must(t, c.Send("PONG\r\n")) }, 1},
+		"proxy stops": {func(t *testing.T, p *running, _ *fakeServer, _ *rawconn.Conn) { testenv.Must(t, p.stop()) }, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startFake(t, plainInfo, nil)
 			p := start(t, Config{Servers: s.url})
-			client, server := s.login(t, p)
+			client, server := s.loginWith(t, p, "SUB a 1\r\n")
 			p.awaitClients(t, 1)
 			server.Close()
 			testenv.Eventually(t, "a hang", func() bool { return !p.Report().HangsSince.IsZero() })
@@ -45,6 +44,20 @@ func TestClientHangsAfterItsServerHasClosedIt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestUnusedOldSocketIsNoSecondClient(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		_, server := s.login(t, p)
+		p.awaitClients(t, 1)
+		server.Close()
+		time.Sleep(2 * forgetAfter)
+		answerPings(s.login(t, p))
+		p.awaitClients(t, 1)
+		if n := p.status.census(); n.missing != 0 || n.byName["raw"] != 1 || !n.hangsSince.IsZero() {
+			t.Errorf("want one healthy client: %+v", n)
+		}
+	})
 }
 
 // nats.go leaves the socket of a failed login open, and dials again.

@@ -44,15 +44,23 @@ type session struct {
 	hasPinged         atomic.Bool  // the client has sent a PING
 	maxPayload        atomic.Int64 // from the server's latest INFO
 
-	subsMu sync.Mutex
-	subs   subscriptions // guarded by subsMu
+	cutoff cutoff
+	subs   sharedSubscriptions
+}
+
+// sharedSubscriptions has a client's subscriptions for the goroutines of its session.
+type sharedSubscriptions struct {
+	added chan struct{} // gets a token at a SUB
+
+	mu  sync.Mutex
+	all subscriptions // guarded by mu
 }
 
 // withSubs calls f with the client's subscriptions. The caller may hold status.mu.
 func (s *session) withSubs(f func(*subscriptions)) {
-	s.subsMu.Lock()
-	defer s.subsMu.Unlock()
-	f(&s.subs)
+	s.subs.mu.Lock()
+	defer s.subs.mu.Unlock()
+	f(&s.subs.all)
 }
 
 func (s *session) interest() (i interest) {
@@ -70,8 +78,14 @@ func (s *session) isUsed() bool {
 	return s.countSUBs() > 0 || s.server.evidence().hasMessages || s.client.evidence().hasPong
 }
 
+// onlyPublishes reports whether the client has published, and has no subscription. It then has no reason to read.
+func (s *session) onlyPublishes() bool {
+	return s.server.evidence().hasMessages && !s.interest().hasSubs
+}
+
 func newSession(p *Proxy, nc net.Conn) *session {
 	s := &session{proxy: p, client: newPeer(nc), began: time.Now(), slowLogin: make(chan struct{}), lameDuck: make(chan struct{}, 1)}
+	s.subs.added = make(chan struct{}, 1)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.identity.Store(&identity{host: hostOf(ipOf(nc.RemoteAddr()))})
 	var endLogin context.CancelFunc
@@ -129,9 +143,10 @@ type ending struct {
 	hasReadAll bool             // the server has read up to our FIN
 	discarded  int64            // its messages after the FIN of a stop
 
-	clientErr error        // has ended the client's data
-	inStop    bool         // the proxy was stopping at that time
-	login     *failedLogin // set if the client has ended the session before its login
+	clientErr   error        // has ended the client's data
+	hasLateData bool         // the client has published after the session had failed
+	inStop      bool         // the proxy was stopping at that time
+	login       *failedLogin // set if the client has ended the session before its login
 }
 
 // isCutOff reports whether the proxy has closed a client that had not read up to the FIN.
@@ -148,7 +163,7 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 	s.tasks.Go(func() {
 		e.loss, e.discarded = s.relayServer()
 		isFIN := e.loss.Text == "" && connection.CauseOfError(e.loss.Err) == connection.CauseClosed
-		e.hasReadAll = isFIN && s.server.hasSentAll.Load() // with unread data, it would be a reset
+		e.hasReadAll = isFIN && s.server.hasReadAll()
 		s.end(e.loss)
 		s.client.closeWrite()
 	})
@@ -170,8 +185,11 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 	isRefused := s.refuse(e.clientErr) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
 	if isRefused || e.clientErr == errNoMemory {
+		s.cutoff.fail()
+		s.cutoff.schedule(s.client.reset)
 		s.discardInput()
 	}
+	e.hasLateData = s.cutoff.stop()
 	s.tasks.Wait()
 	return e
 }
@@ -191,7 +209,11 @@ func (s *session) finish(e ending) {
 	switch {
 	case s.server.spool.isLeft.Load():
 		s.deliverSpool()
-	case !e.hasReadAll && !s.wasLostBeforeStop.Load(): // otherwise the client's events have the number
+	case s.wasLostBeforeStop.Load():
+		if e.hasLateData { // the EventLost lacks these messages, and the client may never reconnect
+			s.noteUnconfirmed()
+		}
+	case !e.hasReadAll:
 		s.reportUnconfirmed()
 		if s.mayServerReadLater(e) { // after a close, its first PONG would cause a reset
 			s.server.spool.leave(&s.proxy.spools)
@@ -217,7 +239,7 @@ func (s *session) deliverSpool() {
 	if s.server.unconfirmed() > 0 {
 		ctx = s.proxy.shutdown.aborted
 	}
-	hasReadAll := s.server.spool.deliver(ctx) && s.server.hasSentAll.Load()
+	hasReadAll := s.server.spool.deliver(ctx) && s.server.hasReadAll()
 	if !hasReadAll && s.proxy.shutdown.hasBegun() {
 		s.reportUnconfirmed()
 	}
@@ -234,13 +256,15 @@ func (s *session) announcedLoss() *connection.Loss {
 
 // reportUnconfirmed reports the messages that the client has published, and that the server may not have received.
 func (s *session) reportUnconfirmed() {
-	n := s.server.unconfirmed()
-	if n == 0 {
-		return
-	}
-	s.proxy.status.note(s.identity.Load().String(), errUnconfirmed(n).Error())
+	s.noteUnconfirmed()
 	if s.proxy.shutdown.hasBegun() {
-		s.proxy.shutdown.unconfirmed.Add(n)
+		s.proxy.shutdown.unconfirmed.Add(s.server.unconfirmed())
+	}
+}
+
+func (s *session) noteUnconfirmed() {
+	if n := s.server.unconfirmed(); n > 0 {
+		s.proxy.status.note(s.identity.Load().String(), errUnconfirmed(n).Error())
 	}
 }
 
@@ -250,12 +274,15 @@ func (s *session) end(loss *connection.Loss) *failedLogin {
 	if isFirst := s.ctx.Err() == nil; isFirst && loss != nil && !s.proxy.shutdown.hasBegun() {
 		s.wasLostBeforeStop.Store(true)
 	}
+	s.startLinger()
+	if loss != nil {
+		s.cutoff.fail() // before the EventLost counts the messages
+	}
 	login := s.proxy.status.end(s, loss)
 	if login != nil && login.blamesServer() {
 		s.proxy.dialer.servers.markRefusal(s.server.address, loss)
 	}
 	s.cancel()
-	s.startLinger()
 	return login
 }
 

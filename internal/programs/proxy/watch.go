@@ -14,6 +14,8 @@ import (
 const (
 	// hangTime is how long a client may show no sign of life before the proxy stops sending PINGs to its server.
 	hangTime = 3 * time.Second
+	// firstServerPing is when nats-server sends its first PING to a new client.
+	firstServerPing = 2 * time.Second
 	// A client that has reconnected has sent all its SUBs if none has arrived for subscribeTime. Some clients subscribe
 	// all the time, so the proxy waits at most maxSubscribeWaits times.
 	subscribeTime, maxSubscribeWaits = 100 * time.Millisecond, 10
@@ -75,12 +77,34 @@ func (s *session) awaitHang() (silentSince time.Time) {
 		}
 	}
 	for {
+		s.awaitReader()
 		loss := s.client.watcher(heartbeat.Within(hangTime), apply).Run(s.ctx.Done())
 		if loss == nil {
 			return time.Time{}
 		}
-		if isWaitingForServer := s.client.Activity.Busy.Load(); !isWaitingForServer { // otherwise its PONG cannot be read
+		isWaitingForServer := s.client.Activity.Busy.Load() // then its PONG cannot be read
+		if !isWaitingForServer && !s.onlyPublishes() {
 			return loss.Evidence.LastHeard
+		}
+	}
+}
+
+// awaitReader waits while the client has no reason to read. If it closed its socket with an unread PING, its kernel would
+// discard the messages that it has not sent yet. An unused connection is spared only as long as nats-server spares it.
+func (s *session) awaitReader() {
+	for s.ctx.Err() == nil && !s.interest().hasSubs {
+		var spared <-chan time.Time
+		if !s.onlyPublishes() {
+			rest := firstServerPing - time.Since(s.began)
+			if rest <= 0 {
+				return
+			}
+			spared = time.After(rest)
+		}
+		select {
+		case <-spared:
+		case <-s.subs.added:
+		case <-s.ctx.Done():
 		}
 	}
 }
@@ -169,7 +193,7 @@ func (s *session) awaitClient() {
 		case <-s.ctx.Done():
 			return
 		case <-time.After(hangTime):
-			if time.Since(s.client.Activity.LastHeard()) < hangTime {
+			if time.Since(s.client.Activity.LastHeard()) < hangTime || s.onlyPublishes() {
 				return
 			}
 		}

@@ -1,0 +1,61 @@
+package proxy
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/testsupport/testenv"
+)
+
+// These clients have no background reader.
+
+func TestWriteFailsAfterALoss(t *testing.T) {
+	for _, pause := range []time.Duration{0, 5 * time.Second} {
+		inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+			client, server := s.login(t, p)
+			p.awaitClients(t, 1)
+			server.Close()
+			lost := p.events.Next(t, connection.EventLost)
+			time.Sleep(pause)
+			testenv.Must(t, client.Send(pub("a", 1))) // a closed socket takes one write, too
+			time.Sleep(time.Until(lost.At.Add(3 * time.Second)))
+			synctest.Wait()
+			if err := client.Send(pub("a", 1)); err == nil {
+				t.Errorf("a write succeeds %v after the loss", time.Since(lost.At))
+			}
+			p.awaitLog(t, "1 published message may not have reached a server")
+		})
+	}
+}
+
+func TestOnlyASubscriberHangs(t *testing.T) {
+	for _, operations := range []string{"", pub("a", 1), "SUB a 1\r\nUNSUB 1\r\n"} {
+		inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+			client, server := s.loginWith(t, p, operations)
+			answerPings(server)
+			time.Sleep(3 * hangTime)
+			if status, body := p.get("readyz"); status != http.StatusOK || !p.Report().HangsSince.IsZero() {
+				t.Errorf("after %q: %s", operations, body)
+			}
+			testenv.Must(t, client.Send("SUB b 2\r\n"))
+			p.awaitReady(t, http.StatusServiceUnavailable, "program hangs")
+		})
+	}
+}
+
+// With an unread PING, the client's close would be a reset.
+func TestPublisherGetsNoPing(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		client, _ := s.login(t, p)
+		time.Sleep(firstServerPing - time.Millisecond)
+		testenv.Must(t, client.Send(pub("a", 1)))
+		time.Sleep(time.Minute)
+		p.events.Next(t, connection.EventLost) // its server is watched all the same
+		if got := readRest(t, client); got != "" {
+			t.Errorf("the client has got %q", got)
+		}
+	})
+}
