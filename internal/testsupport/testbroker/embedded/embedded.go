@@ -108,10 +108,11 @@ func (v *backend) InProcessConn() (net.Conn, error) { return v.b.InProcessConn()
 // LameDuck implements faultproxy.Backend.
 func (v *backend) LameDuck() { _ = v.b.LameDuck(v.ctx) } // fails only if Stop was called
 
-// Stop closes all clients and waits for the end of the broker.
+// Stop closes all connections at once, without their queued output, and waits for the end of the broker.
 func (v *backend) Stop() {
 	v.cancel()
-	_ = v.b.Shutdown(context.Background()) // fails only if its context is done, and this one never is
+	_ = v.b.Shutdown(v.ctx) // reports only that the context is done
+	v.b.WaitForShutdown()
 }
 
 // clientListener is a net.Listener without a socket. Accept returns the clients that Serve sends to the

@@ -1,6 +1,9 @@
 package faultproxy
 
-import "net"
+import (
+	"io"
+	"net"
+)
 
 // ClientConn is the connection that Config.Serve passes to the broker. Data that the broker writes goes
 // to the client, and the broker reads what the client has sent. As with net.Pipe, a write returns only
@@ -19,6 +22,17 @@ type ClientConn struct {
 
 // RemoteAddr returns the client's address.
 func (v *ClientConn) RemoteAddr() net.Addr { return v.conn.client.RemoteAddr() }
+
+// Read reads the client's data. After io.EOF, the broker can still write.
+func (v *ClientConn) Read(p []byte) (int, error) {
+	for !v.conn.inputEnded.Load() {
+		n, err := v.Conn.Read(p)
+		if n > 0 || err != nil || len(p) == 0 {
+			return n, err
+		}
+	}
+	return 0, io.EOF
+}
 
 // Write sends data to the client.
 func (v *ClientConn) Write(p []byte) (int, error) {
@@ -80,7 +94,13 @@ func (w *decryptedConn) Read(p []byte) (n int, err error) {
 	data := addPings(p[:n], w.pending)
 	n = copy(p, data)
 	w.unread = data[n:]
-	return n, err
+	if n > 0 {
+		return n, nil // package tls returns an error again
+	}
+	if err == io.EOF {
+		c.awaitPongs() // the caller may be a relay that now closes its pipe to the broker
+	}
+	return 0, err
 }
 
 // oneRecord is a number of bytes that crypto/tls always puts into one record, which it sends with one

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/internal/wire"
 )
 
-// closeTimeout is how long the proxy waits, after it has sent a FIN, until the client closes its side.
+// closeTimeout is how long the proxy waits, after one side has closed, for the other side.
 const closeTimeout = time.Second
 
 // state is the state of a connection.
@@ -41,6 +42,8 @@ type conn struct {
 	// writerDone is closed when forwardLoop writes nothing more to the client. readerDone is closed
 	// when readLoop reads nothing more from it.
 	writerDone, readerDone chan struct{}
+	// inputEnded is set when the client has closed its side, and the broker has read all its data.
+	inputEnded atomic.Bool
 
 	// The taps parse the data to and from the broker. Each one is used only by the goroutine that
 	// forwards in its direction. With TLS, it is used only by the goroutine that reads or writes the

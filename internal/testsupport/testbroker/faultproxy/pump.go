@@ -73,6 +73,7 @@ func (c *conn) takeAnswers(data []byte) []byte {
 	if slices.Contains(isAdded, true) {
 		c.proxy.notifyLocked()
 	}
+	c.cond.Broadcast() // for awaitPongs
 	return c.pongs.remove(data, ops, isAdded)
 }
 
@@ -144,13 +145,48 @@ func (c *conn) forwardLoop(d Direction, dst net.Conn, t *tap) {
 			if d == FromBroker {
 				c.endWithFIN("its connection was closed by the broker")
 			} else { // the client has closed its side
-				_ = dst.Close()
+				c.endInput(dst)
 			}
 			return
 		default: // stepWait: the connection is no longer open
 			return
 		}
 	}
+}
+
+// endInput passes the client's FIN on to the broker. The client may still read, so it must get the answers to its last
+// PINGs. But a pipe can only be closed in both directions.
+func (c *conn) endInput(broker net.Conn) {
+	if c.proxy.cfg.Serve != nil { // the broker reads EOF from its ClientConn, and closes the pipe itself
+		c.inputEnded.Store(true)
+		_, _ = broker.Write(nil) // ends a read in progress
+		return
+	}
+	_ = broker.SetWriteDeadline(time.Now().Add(closeTimeout))
+	_, _ = broker.Write(nil) // returns when the broker has processed all input, and reads again
+	c.awaitPongs()
+	_ = broker.Close()
+}
+
+// awaitPongs waits until the broker has answered all PINGs, for up to closeTimeout.
+func (c *conn) awaitPongs() {
+	c.proxy.mu.Lock()
+	defer c.proxy.mu.Unlock()
+	deadline := time.Now().Add(closeTimeout)
+	for len(c.rec.pings) > 0 && c.state == stateOpen && !c.fromBroker.ended && time.Now().Before(deadline) {
+		c.waitLocked(time.Until(deadline))
+	}
+}
+
+// waitLocked waits for cond, for up to timeout.
+func (c *conn) waitLocked(timeout time.Duration) {
+	timer := time.AfterFunc(timeout, func() {
+		c.proxy.mu.Lock()
+		defer c.proxy.mu.Unlock()
+		c.cond.Broadcast()
+	})
+	defer timer.Stop()
+	c.cond.Wait()
 }
 
 // nextStep waits until data can be forwarded or the direction ends, and returns that step. If the
@@ -168,13 +204,7 @@ func (c *conn) nextStep(d Direction) (step, []byte) {
 			c.cond.Wait()
 			continue
 		}
-		timer := time.AfterFunc(wait, func() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			c.cond.Broadcast()
-		})
-		c.cond.Wait()
-		timer.Stop()
+		c.waitLocked(wait)
 	}
 	return stepWait, nil
 }
