@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
-
-	"vigil/broker/internal/closing"
 )
 
 // lameDuckStep is the longest time between closing two clients. So with few clients, LameDuck ends
@@ -16,11 +14,12 @@ const lameDuckStep = time.Second
 // LameDuck stops the broker slowly, so that its clients do not all connect to other brokers at
 // once. The broker accepts no new clients and announces to the connected ones that it will stop.
 // Many clients then leave by themselves. After Config.LameDuckGrace it closes the other connections
-// one by one, in random order, until Config.LameDuckDuration has passed.
+// one by one, in random order, until Config.LameDuckDuration has passed. Each connection gets its queued
+// output first, as in Shutdown.
 //
 // LameDuck returns when the broker has stopped. If all clients have left, LameDuck does not wait
-// any longer. If ctx ends first, or Shutdown is called, the remaining connections are closed at
-// once. If LameDuck or Shutdown was called before, LameDuck only waits until the broker has
+// any longer. If Shutdown is called, it closes the remaining connections. If ctx ends first, they are closed
+// at once, without their output. If LameDuck or Shutdown was called before, LameDuck only waits until the broker has
 // stopped.
 func (b *Broker) LameDuck(ctx context.Context) error {
 	// This is the same as nats-server's lame duck mode:
@@ -76,7 +75,7 @@ func (b *Broker) closeGradually(ctx context.Context, deadline time.Time) {
 		if b.clients.find(c.ID) == nil {
 			continue // it has left by itself
 		}
-		c.closeAfterOutput(closing.ServerShutdown)
+		c.closeForStop()
 		// Each remaining client gets an equal part of the remaining time.
 		wait := min(lameDuckStep, time.Until(deadline)/time.Duration(len(clients)-i))
 		// Wait for half of this time, and up to the other half at random: other brokers may have

@@ -6,6 +6,7 @@ import (
 	"net"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,6 +84,10 @@ func TestLameDuck(t *testing.T) {
 		clients[0].flush()
 		old.expect("message", "MSG a 1 2")
 		old.expect("payload", "hi")
+		var readers sync.WaitGroup
+		for _, c := range append(clients, old) {
+			readers.Go(func() { c.expectEnd("gone") }) // without an -ERR; the client then closes, too
+		}
 		var gone []time.Duration
 		for b.NumClients() > 0 {
 			before := b.NumClients()
@@ -100,9 +105,7 @@ func TestLameDuck(t *testing.T) {
 				t.Errorf("gap of %v between clients", gap)
 			}
 		}
-		for _, c := range append(clients, old) {
-			c.expectEnd("gone") // without an -ERR
-		}
+		readers.Wait()
 		b.WaitForShutdown()
 	})
 }

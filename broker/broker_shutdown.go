@@ -3,11 +3,18 @@ package broker
 import (
 	"context"
 	"fmt"
+	"time"
+
+	"vigil/broker/internal/closing"
 )
 
-// Shutdown closes all connections and waits until the broker has stopped. If ctx is done before
-// that, Shutdown returns its error, and the broker continues to stop. Shutdown may be called more
-// than once.
+// Shutdown stops the broker in order, and waits until it has stopped. The broker handles no more input. It writes the
+// queued output of all connections, half-closes them, and waits until their peers have closed them, too. It waits 3 s for
+// a peer that does not read, up to 8 s for one that still receives, and 0.1 s for an idle one. Then it drops the rest of
+// the output, and logs a warning.
+//
+// If ctx is done first, Shutdown closes all connections at once and returns the error of ctx. The broker continues to
+// stop. Shutdown may be called more than once.
 func (b *Broker) Shutdown(ctx context.Context) error {
 	b.announceShutdown.Do(func() { b.system.publishShutdown(ctx) })
 	first := b.clients.beginClosing()
@@ -19,10 +26,10 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 		if b.monitorServer != nil {
 			b.monitorServer.Stop()
 		}
-		closeLate := b.clients.closeAll()
-		b.log.Info("broker stopped")
+		b.clients.closeAll()
+		closeLate := time.AfterFunc(closing.MaxStopWait, b.clients.abortAll) // for a read loop that is blocked in a write
 		// This goroutine ends when all clients and the other goroutines have ended. They will
-		// end, because their connections are closed.
+		// end, because their connections are being closed.
 		go func() {
 			b.clientWG.Wait()
 			closeLate.Stop()
@@ -30,6 +37,7 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 			b.wg.Wait()
 			b.closePoller()
 			b.clients.warnings.EndPeriod()
+			b.log.Info("broker stopped")
 			close(b.stopped)
 		}()
 	}
@@ -37,6 +45,7 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 	case <-b.stopped:
 		return nil
 	case <-ctx.Done():
+		b.clients.abortAll()
 		return fmt.Errorf("broker: shutdown: %w", ctx.Err())
 	}
 }

@@ -18,10 +18,11 @@ import (
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
-// Shutdown does not wait for clients, whatever they are doing: idle, being closed after a protocol
+// Shutdown ends all clients, whatever they are doing: idle, being closed after a protocol
 // violation, being rejected, stuck with queued output, or connecting. TestMain checks that no
 // goroutine is left.
 func TestShutdownWithClientsOfAllKinds(t *testing.T) {
+	testenv.NeedAll(t) // it waits 3 s for the stuck client
 	lingerLong(t)
 	b, err := Start(Config{Port: testenv.Port(t), MaxConnections: 4})
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -65,7 +66,7 @@ type client struct {
 	finalSubs *closedSubs
 }
 
-// lingerFor is how long a client has to read its last output. After a protocol error, the broker
+// lingerFor is how long a client has to read its last output, unless the broker stops. After a protocol error, the broker
 // also waits for the client to close its side, for up to lingerFor. If a socket is closed while it
 // has unread input, the kernel sends a RST. The client may then lose data that it has not read yet,
 // such as the -ERR.
@@ -163,7 +164,7 @@ func (c *client) handleRead(n int, err error) (protocolErr *closing.Violation, s
 
 // cleanUp sends the last output, closes the connection and frees everything that the client uses.
 // It is called after the last read. protocolErr is nil unless the client has violated the protocol.
-// cleanUp takes at most lingerFor.
+// cleanUp takes at most lingerFor, or closing.MaxStopWait if the broker stops.
 func (c *client) cleanUp(protocolErr *closing.Violation) {
 	if protocolErr != nil {
 		c.setReason(protocolErr.Reason())
@@ -218,7 +219,7 @@ func (c *client) cleanUpSoon(protocolErr *closing.Violation) {
 		c.cleanUp(nil)
 		return
 	}
-	// The client owns this goroutine. It ends within lingerFor, and Shutdown waits for it.
+	// The client owns this goroutine. It ends with the limits of cleanUp, and Shutdown waits for it.
 	c.broker.wg.Go(func() { c.cleanUp(protocolErr) })
 }
 
@@ -229,7 +230,7 @@ const fewSubs = 16
 // cleansUpFast reports whether cleanUp takes little time, and need not wait. The client must have
 // no protocol error.
 func (c *client) cleansUpFast() bool {
-	return c.Out.IsEmpty() && c.CountSubs() <= fewSubs
+	return c.CloseReason() != closing.ServerShutdown && c.Out.IsEmpty() && c.CountSubs() <= fewSubs
 }
 
 // parse handles the complete operations in the read buffer, a batch. At the end, it sends the
@@ -289,6 +290,9 @@ func (c *client) parse() *closing.Violation {
 // handleOp carries out one protocol operation. It returns the client's protocol error, or nil.
 // While a login is being checked, it returns pending.
 func (c *client) handleOp(op *wire.Op) *closing.Violation {
+	if op.Kind == wire.Ping && !c.mayConfirm() {
+		return nil
+	}
 	todo, protocolErr := c.Handle(op)
 	if protocolErr != nil {
 		return protocolErr
@@ -308,6 +312,10 @@ func (c *client) handleOp(op *wire.Op) *closing.Violation {
 	return nil
 }
 
+// mayConfirm reports whether a PING gets its PONG. During Shutdown, that could confirm messages whose subscribers are
+// closed already. But a participant needs a PONG to stop.
+func (c *client) mayConfirm() bool { return c.broker.lifetime.Err() == nil || c.IsParticipant() }
+
 // handleConnect logs the client in, and applies the options of its CONNECT. Its results are those of handleOp.
 func (c *client) handleConnect() *closing.Violation {
 	if v := c.login(); v != nil {
@@ -322,14 +330,22 @@ func (c *client) handleConnect() *closing.Violation {
 
 // flushAndClose sends the queued output, closes the connection and frees the client's buffers. If
 // linger is true, it first waits until the client has closed its side, see lingerFor. It takes at
-// most lingerFor.
+// most lingerFor. A broker that stops always lingers, and closing.StopWait decides for how long.
 func (c *client) flushAndClose(linger bool) {
-	deadline := time.Now().Add(lingerFor)
+	timeout, maxInput := lingerFor, int64(closing.MaxDrained)
+	if c.CloseReason() == closing.ServerShutdown {
+		// The input has no limit, because the client may answer each message that it still reads.
+		linger, timeout, maxInput = true, closing.MaxStopWait, math.MaxInt64
+		c.Out.Settle() // staged messages may be confirmed, too
+		endWait := c.limitStopWait()
+		defer endWait()
+	}
+	deadline := time.Now().Add(timeout)
 	c.lingers = linger
 	flushed := c.Out.Finish()
 	c.in.Release()
 	if linger {
-		c.conn.Drain(deadline)
+		c.conn.Drain(deadline, maxInput)
 	}
 	select {
 	case <-flushed: // usually: everything was written without waiting
@@ -341,8 +357,41 @@ func (c *client) flushAndClose(linger bool) {
 		case <-timer.C:
 		}
 	}
+	c.closeAndDiscard()
+}
+
+// limitStopWait closes the connection when its closing.StopWait is over, or when the stop is aborted. That also ends a
+// blocked write. The caller calls end when it has closed the connection itself.
+func (c *client) limitStopWait() (end func()) {
+	waiting, cancel := context.WithCancel(c.broker.clients.aborted)
+	keepOpen := context.AfterFunc(waiting, c.closeAndDiscard)
+	var wait closing.StopWait
+	var step func()
+	step = func() {
+		next := wait.Step(closing.Output{Queued: c.Out.PendingBytes(), HadMessages: c.Traffic().OutMsgs > 0, TCP: c.conn.TCP()})
+		if next == 0 || waiting.Err() != nil {
+			cancel()
+			return
+		}
+		time.AfterFunc(next, step)
+	}
+	step()
+	return func() {
+		keepOpen()
+		cancel()
+	}
+}
+
+// closeAndDiscard closes the connection and drops the queued output. If a stop is the reason, it logs that loss.
+func (c *client) closeAndDiscard() {
+	dropped := c.Out.Discard()
+	if dropped > 0 && c.CloseReason() == closing.ServerShutdown {
+		allowed := c.broker.clients.warnings.Allow("connections with dropped output")
+		if allowed {
+			c.broker.log.Warn("output dropped: it was not read before the stop", append(c.logAttrs(), "dropped_bytes", dropped)...)
+		}
+	}
 	_ = c.conn.Close()
-	c.Out.Discard()
 }
 
 // sendNow sends b, a pooled buffer that the caller must not use afterwards. It is for goroutines
@@ -402,6 +451,17 @@ func (c *client) closeWithErr(text string, reason closing.Reason) {
 // loop, which then sends the output and closes the connection.
 func (c *client) closeAfterOutput(reason closing.Reason) {
 	c.setReason(reason)
+	c.conn.Interrupt()
+}
+
+// closeForStop begins to close the connection of a broker that stops. Only a working connection gets its queued output.
+func (c *client) closeForStop() {
+	c.setReason(closing.ServerShutdown)
+	hasFailed := c.reason != closing.ServerShutdown && c.reason != closing.ClientClosed
+	if hasFailed || c.Watch.AwaitsFirstOp() { // Interrupt would not end a TLS handshake
+		_ = c.conn.Close()
+		return
+	}
 	c.conn.Interrupt()
 }
 

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,9 @@ type clientSet struct {
 	settings *liveSettings
 	running  *sync.WaitGroup    // counts the clients, for Shutdown
 	warnings *throttle.Warnings // limits the warnings about clients
+	// aborted is done when a broker that stops must wait no longer for its clients and leaf connections.
+	aborted context.Context
+	abort   context.CancelFunc
 
 	lastID atomic.Uint64 // the last client ID; leaf connections and participants get one, too
 	// noSubscribers counts the published messages that had no subscriber.
@@ -40,7 +44,9 @@ type clientSet struct {
 }
 
 func newClientSet(settings *liveSettings, running *sync.WaitGroup, warnings *throttle.Warnings) *clientSet {
-	return &clientSet{settings: settings, running: running, warnings: warnings, byID: make(map[uint64]*client), logins: make(map[connCountKey]int)}
+	cs := &clientSet{settings: settings, running: running, warnings: warnings, byID: make(map[uint64]*client), logins: make(map[connCountKey]int)}
+	cs.aborted, cs.abort = context.WithCancel(context.Background())
+	return cs
 }
 
 // newID returns an unused client ID.
@@ -280,22 +286,18 @@ func closeAccountSurplus(clients []*client) {
 	}
 }
 
-// closeAll closes all connections. Those of the system account first get their queued output,
-// which has the SHUTDOWN event. The returned timer closes them if that takes too long.
-func (cs *clientSet) closeAll() *time.Timer {
+// closeAll begins to close all connections. They first get their queued output.
+func (cs *clientSet) closeAll() {
 	for _, c := range cs.all() {
-		if !c.rejected && c.Account() == cs.settings.cfg().SystemAccount {
-			c.closeAfterOutput(closing.ServerShutdown)
-		} else {
-			c.close(closing.ServerShutdown)
-		}
+		c.closeForStop()
 	}
-	return time.AfterFunc(lastEventTime, func() {
-		for _, c := range cs.all() {
-			c.close(closing.ServerShutdown)
-		}
-	})
 }
 
-// lastEventTime is how long Shutdown lets a client of the system account read the last events.
-const lastEventTime = 500 * time.Millisecond
+// abortAll closes all connections at once, and ends the waits for leaf connections.
+func (cs *clientSet) abortAll() {
+	cs.abort()
+	for _, c := range cs.all() {
+		c.setReason(closing.ServerShutdown)
+		c.closeAndDiscard()
+	}
+}

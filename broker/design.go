@@ -15,7 +15,7 @@
 //	mem         pools buffers, and limits the memory of all clients
 //	permit      checks subjects against permissions
 //	throttle    limits handshakes and password checks
-//	closing     has nats-server's reasons and -ERR texts
+//	closing     has nats-server's reasons and -ERR texts, and decides how long a stop waits
 //	monitor     answers monitoring requests
 //
 // This package connects them. Its files have prefixes by subject. Each subject has one struct with its state, which
@@ -124,7 +124,7 @@
 //	                            during a batch
 //	cached routes               1 MiB per publisher
 //	last output                 1 s for the output that is still queued when the client disconnects
-//	                            or gets an -ERR
+//	                            or gets an -ERR; up to 8 s when the broker stops (closing.StopWait)
 //
 // The read buffers and staged output of active publishers do not count against MemoryBudget. Neither do
 // idle connections, which use about 5 KiB each when thousands connect at once.

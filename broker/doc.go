@@ -90,8 +90,8 @@
 //
 // # Stop
 //
-// [Broker.Shutdown] closes all connections at once. [Broker.LameDuck] closes them one by one, so that
-// the clients do not overload the brokers that they connect to next.
+// [Broker.Shutdown] sends the queued messages, and closes all connections. [Broker.LameDuck] closes them
+// one by one, so that the clients do not overload the brokers that they connect to next.
 //
 // # Monitoring
 //

@@ -154,7 +154,7 @@ func (t participantTransport) TryWrite([]byte) (int, error)   { return 0, nil }
 func (t participantTransport) CallWritable(bool)              { t.conn.ready() }
 func (t participantTransport) Interrupt()                     { _ = t.Close() }
 func (t participantTransport) TLSState() *tls.ConnectionState { return nil }
-func (t participantTransport) Drain(time.Time)                {}
+func (t participantTransport) Drain(time.Time, int64)         {}
 func (t participantTransport) CloseWrite() error              { return t.Close() }
 
 func (t participantTransport) Close() error {

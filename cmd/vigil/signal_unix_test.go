@@ -3,6 +3,7 @@
 package main
 
 import (
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -41,6 +42,45 @@ func TestBrokerLameDuck(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.wantStopped(t, "")
+}
+
+// SIGTERM waits for a subscriber's backlog, also in lame duck mode.
+func TestBrokerStopsWithABacklog(t *testing.T) {
+	t.Parallel()
+	begin := func(t *testing.T) (*brokerProcess, *rawconn.Conn) {
+		r := runBroker(t, "-p", "-1")
+		sub, pub := rawconn.Dial(t, r.url), rawconn.Dial(t, r.url)
+		sub.Exchange(t, "CONNECT {}\r\nSUB * 1\r\nPING\r\n", "PONG")
+		backlog := strings.Repeat("PUB a 100000\r\n"+strings.Repeat("x", 100000)+"\r\n", 20) + "PUB last 0\r\n\r\n"
+		pub.Exchange(t, "CONNECT {\"protocol\":1}\r\n"+backlog+"PING\r\n", "PONG")
+		testenv.Must(t, r.cmd.Process.Signal(syscall.SIGUSR2))
+		pub.Exchange(t, "", `"ldm":true`)
+		testenv.Must(t, r.cmd.Process.Signal(syscall.SIGTERM))
+		_, err := io.Copy(io.Discard, pub) // until the stop has begun
+		testenv.Must(t, err)
+		return r, sub
+	}
+	t.Run("read", func(t *testing.T) {
+		r, sub := begin(t)
+		sub.Exchange(t, "PING\r\n", "MSG last")
+		sub.Close()
+		r.wantStopped(t, "")
+	})
+	t.Run("frozen", func(t *testing.T) {
+		testenv.NeedAll(t)
+		r, _ := begin(t)
+		testenv.Must(t, r.cmd.Wait())
+		r.errors.awaitText(t, "output dropped")
+	})
+	t.Run("second signal", func(t *testing.T) {
+		r, _ := begin(t)
+		// The broker stops catching signals at some time after the first one. This goroutine ends with the broker.
+		go testenv.Poll(func() bool { return r.cmd.Process.Signal(syscall.SIGTERM) != nil })
+		_ = r.cmd.Wait() // the state has the result
+		if r.cmd.ProcessState.Exited() || strings.Contains(r.errors.String(), "output dropped") {
+			t.Errorf("the broker has waited for its subscriber: %v", r.cmd.ProcessState)
+		}
+	})
 }
 
 // Without a configuration file, the broker reports SIGHUP and changes nothing. Its clients stay

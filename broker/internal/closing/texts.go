@@ -78,7 +78,7 @@ func (v *Violation) Reason() Reason {
 	return ProtocolError
 }
 
-// MaxDrained limits how many bytes the broker reads and discards from a client that is being closed. If the
+// MaxDrained limits how many bytes the broker reads and discards from a client after an error. If the
 // client sends more, the kernel resets the connection, and the client may not receive the reason for the close.
 const MaxDrained = 128 << 10
 

@@ -365,11 +365,13 @@ func (q *Queue) Finish() <-chan struct{} {
 // IsClosed reports whether the outbox discards all output. It takes no lock.
 func (q *Queue) IsClosed() bool { return q.isClosed.Load() }
 
-// Discard closes the outbox and drops the queued output.
-func (q *Queue) Discard() {
+// Discard closes the outbox and drops the queued output. It returns the number of dropped bytes.
+func (q *Queue) Discard() (dropped int) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
+	dropped = q.pending
 	q.discardLocked()
-	q.mu.Unlock()
+	return dropped
 }
 
 // discardLocked is like Discard, but the caller must hold mu. It does not return the first

@@ -16,11 +16,11 @@ import (
 type Conn interface {
 	outbox.Conn
 
-	// Interrupt ends the reading, as if the client had closed its side.
+	// Interrupt ends the reading, as if the client had closed its side. It does not end Drain.
 	Interrupt()
-	// Drain reads and discards data until the client has closed its side, or until the
-	// deadline. It is called after the last regular read.
-	Drain(until time.Time)
+	// Drain reads and discards data until the client has closed its side, until the
+	// deadline, or until it has read more than maxBytes. It is called after the last regular read. Close ends it.
+	Drain(until time.Time, maxBytes int64)
 	// CloseWrite ends the output: the client sees EOF after it. If the connection cannot end
 	// one direction only, CloseWrite closes both.
 	CloseWrite() error

@@ -69,6 +69,9 @@ func (f *framedSocket) tryRead(in *mem.Input) (int, error) {
 	if err == errNoData {
 		err = nil
 	}
+	if n > 0 && err != nil { // messages before a close frame; the next read returns the error again
+		f.socket.full, err = true, nil
+	}
 	if n == 0 {
 		in.Shrink()
 	}

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"time"
 
-	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/internal/failover"
 )
@@ -21,6 +21,8 @@ type Plain struct {
 	// size is how many bytes the next read asks for. It is small if little data arrives,
 	// because a read keeps its buffer while it waits for data.
 	size int
+	// interrupt is used up by Interrupt or by Drain, so that a later Interrupt cannot end Drain.
+	interrupt sync.Once
 }
 
 // NewPlain returns the connection of owner. If mayUseTLS is set, the caller must call Negotiate.
@@ -92,7 +94,9 @@ func (t *Plain) read(in *mem.Input) (int, error) {
 func (t *Plain) TryWrite([]byte) (int, error) { return 0, nil }
 
 // Interrupt sets a deadline in the past, so that a read in progress fails.
-func (t *Plain) Interrupt() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) }
+func (t *Plain) Interrupt() {
+	t.interrupt.Do(func() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) })
+}
 
 func (t *Plain) Close() error {
 	explain(t.conn, t.owner)
@@ -115,27 +119,41 @@ func (t *Plain) write(p []byte) (int, error) {
 	return t.conn.Write(p[:min(len(p), writeChunk)])
 }
 
-func (t *Plain) Drain(until time.Time) {
-	if t.conn.SetReadDeadline(until) != nil {
+// drainBuffer is small, because all connections of a broker that stops hold such a buffer at the same time.
+const drainBuffer = 4 << 10
+
+// Drain reads below TLS and WebSocket. A decompressor cannot continue after Interrupt.
+func (t *Plain) Drain(until time.Time, maxBytes int64) {
+	t.interrupt.Do(func() {})
+	socket := socketBelow(t.conn)
+	if err := socket.SetReadDeadline(until); err != nil {
 		return
 	}
-	b := mem.Get(mem.ReadBuffer)
+	b := mem.Get(drainBuffer)
 	defer mem.Put(b)
-	for drained := 0; drained <= closing.MaxDrained; {
-		n, err := t.conn.Read(b[:cap(b)])
+	for maxBytes >= 0 {
+		n, err := socket.Read(b[:cap(b)])
 		if err != nil {
 			return
 		}
-		drained += n
+		maxBytes -= int64(n)
 	}
 }
 
+type halfCloser interface{ CloseWrite() error }
+
 func (t *Plain) CloseWrite() error {
 	explain(t.conn, t.owner)
-	if half, ok := t.conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
+	half, ok := t.conn.(halfCloser)
+	if !ok {
+		return t.conn.Close()
 	}
-	return t.conn.Close()
+	err := half.CloseWrite()
+	// WebSocket has only sent its close frame, and a browser now waits for the FIN.
+	if socket, ok := socketBelow(t.conn).(halfCloser); ok {
+		_ = socket.CloseWrite() // a second call has no effect
+	}
+	return err
 }
 
 // Negotiate sends INFO, and runs the TLS handshake if the client begins one. It waits for the result. It must be called

@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/netpoll"
 	"vigil/internal/failover"
@@ -25,16 +24,15 @@ type Socket struct {
 	tls    *polledTLS    // nil if the client cannot use TLS
 	framed *framedSocket // nil unless it is a WebSocket connection
 
-	// drainDone is set while Drain waits. The channel is closed at the end of the input.
-	drainDone atomic.Pointer[chan struct{}]
+	// draining is set while Drain waits.
+	draining atomic.Pointer[drain]
 
 	// interrupted is set by Interrupt: tryRead then returns an error.
 	interrupted atomic.Bool
 
 	// Used only in the client's worker turns.
-	drainedBytes int32 // how many bytes Drain has read and discarded
-	readEnded    bool  // the client's input is no longer handled, because the client is being closed
-	full         bool  // the last read filled its buffer: there may be more data
+	readEnded bool // the client's input is no longer handled, because the client is being closed
+	full      bool // the last read filled its buffer: there may be more data
 
 	unix bool // a Unix socket; fixed after construction
 }
@@ -256,9 +254,15 @@ func (s *Socket) LocalAddr() (local syscall.Sockaddr) {
 	return local
 }
 
-func (s *Socket) Drain(until time.Time) {
+// drain is a call of Drain.
+type drain struct {
+	done      chan struct{} // closed at the end of the input
+	bytesLeft int64         // used only in the client's worker turns
+}
+
+func (s *Socket) Drain(until time.Time, maxBytes int64) {
 	done := make(chan struct{})
-	s.drainDone.Store(&done)
+	s.draining.Store(&drain{done, maxBytes})
 	s.raw.Post(syscall.EPOLLIN)
 	timer := time.NewTimer(time.Until(until))
 	defer timer.Stop()
@@ -270,17 +274,17 @@ func (s *Socket) Drain(until time.Time) {
 
 // drainSome reads once and discards the data, if Drain waits.
 func (s *Socket) drainSome() (left uint32) {
-	done := s.drainDone.Load()
-	if done == nil {
+	d := s.draining.Load()
+	if d == nil {
 		return 0
 	}
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
 	n, err := s.raw.Read(b[:cap(b)])
-	s.drainedBytes += int32(n)
-	if err != nil || s.drainedBytes > closing.MaxDrained {
-		s.drainDone.Store(nil)
-		close(*done)
+	d.bytesLeft -= int64(n)
+	if err != nil || d.bytesLeft < 0 {
+		s.draining.Store(nil)
+		close(d.done)
 		return 0
 	}
 	if n == 0 {

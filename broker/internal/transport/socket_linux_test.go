@@ -35,7 +35,7 @@ func TestSocketIsDrainedToItsEnd(t *testing.T) {
 	c.socket.StopReading()
 	c.socket.raw.Start() // without Watch, so that there are no events
 	until := time.Now().Add(testenv.Patience)
-	c.socket.Drain(until)
+	c.socket.Drain(until, 1<<20)
 	if !time.Now().Before(until) {
 		t.Errorf("the end is not seen in %v", testenv.Patience)
 	}

@@ -120,7 +120,7 @@ func (s *securableConn) CloseWrite() error {
 			return err
 		}
 	}
-	if half, ok := s.Conn.(interface{ CloseWrite() error }); ok {
+	if half, ok := s.Conn.(halfCloser); ok {
 		return half.CloseWrite()
 	}
 	return s.Close()

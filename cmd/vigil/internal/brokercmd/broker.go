@@ -21,8 +21,8 @@ import (
 	"vigil/internal/wake/pairs"
 )
 
-// stopTimeout limits a graceful shutdown.
-const stopTimeout = 5 * time.Second
+// stopTimeout limits a graceful shutdown. The broker waits up to 8 s for its clients, and its streams need time, too.
+const stopTimeout = 15 * time.Second
 
 // Broker returns the command vigil broker.
 func Broker() *cobra.Command {
@@ -48,7 +48,8 @@ command line.
 
 Signals:
 
-  SIGINT, SIGTERM  stop
+  SIGINT, SIGTERM  send the queued messages, then stop; a second signal ends the
+                   broker at once
   SIGUSR2          lame duck mode: accept no new clients, ask the others to move
                    to another server, close them one by one, then stop
   SIGHUP           reload the configuration file; clients that are still allowed
@@ -226,18 +227,26 @@ func (s *service) handleSignals(ctx context.Context, lameDuck, reload, reopen <-
 		select {
 		case <-reload:
 			_ = s.reload() // it logs its error
-			continue
 		case <-reopen:
 			s.log.reopen()
-			continue
 		case <-ctx.Done():
 			return stop(s.Broker)
-		case <-lameDuck: // handled below
+		case <-lameDuck:
+			return s.lameDuck(ctx)
 		}
-		if err := s.LameDuck(ctx); err != nil && ctx.Err() == nil {
-			return err
-		}
-		return stop(s.Broker) // ctx may have interrupted LameDuck
+	}
+}
+
+// lameDuck runs lame duck mode. If ctx is done first, it stops the broker in order.
+func (s *service) lameDuck(ctx context.Context) error {
+	ended := make(chan error, 1)
+	// This goroutine ends with the broker. It does not get ctx, whose end would drop the queued output.
+	go func() { ended <- s.LameDuck(context.Background()) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return stop(s.Broker)
 	}
 }
 

@@ -1,0 +1,57 @@
+package closing
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/internal/failover"
+)
+
+const (
+	// MaxStopWait limits the wait for a peer that still receives output. Docker kills a process 10 s after SIGTERM.
+	MaxStopWait = 8 * time.Second
+	// minStopWait is how long any peer has to read its last messages. A frozen peer delays a stop by this time.
+	minStopWait = 3 * time.Second
+	// stopStep is the time between two checks for progress.
+	stopStep = time.Second
+	// idleStopWait is for a peer without messages to read. A PING that is on its way then causes no reset.
+	idleStopWait = 100 * time.Millisecond
+	// idleAfter is the time without traffic after which a peer has probably read all messages.
+	idleAfter = 2 * time.Second
+)
+
+// Output describes the output of a connection at one time.
+type Output struct {
+	Queued      int  // bytes in the write queue
+	HadMessages bool // the connection has carried a message
+	TCP         failover.TCP
+}
+
+func (o Output) isIdle() bool {
+	isQuiet := o.TCP.Unacked == 0 && o.TCP.Unsent == 0 && o.TCP.SinceAck >= idleAfter
+	return o.Queued == 0 && (isQuiet || !o.HadMessages)
+}
+
+// StopWait decides how long a broker that stops waits for one peer to read its output and close the connection. The zero
+// value is ready for use.
+type StopWait struct {
+	waited time.Duration
+	isIdle bool
+	last   Output
+}
+
+// Step returns the time until the next step, or 0 if the wait is over. The first step begins the wait.
+func (w *StopWait) Step(o Output) (next time.Duration) {
+	hasProgress := o.Queued < w.last.Queued || o.TCP.Acked > w.last.TCP.Acked
+	switch {
+	case w.isIdle, w.waited >= MaxStopWait:
+	case w.waited == 0 && o.isIdle():
+		w.isIdle, next = true, idleStopWait
+	case w.waited < minStopWait, hasProgress:
+		next = stopStep
+	}
+	w.waited += next
+	w.last = o
+	return next
+}
