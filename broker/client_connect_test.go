@@ -108,7 +108,7 @@ func dialInfo(t *testing.T, n *memnet.Network) (c infoClient) {
 	line, err := c.client.line()
 	testenv.Must(t, err)
 	testenv.Must(t, json.Unmarshal([]byte(strings.TrimPrefix(line, "INFO ")), &c.info))
-	if !c.info.ReportsSilence {
+	if c.info.GitCommit != wire.VigilMark {
 		t.Errorf("INFO does not offer silence reports: %s", line)
 	}
 	return c

@@ -17,15 +17,15 @@ import (
 func (b *Broker) newInfo() wire.InfoLine {
 	id := newServerID()
 	info := wire.InfoLine{
-		ServerID:       id,
-		ServerName:     cmp.Or(b.cfg().Name, id),
-		Version:        Version,
-		Proto:          1,
-		APILevel:       service.APILevel,
-		Go:             runtime.Version(),
-		Host:           b.cfg().Host,
-		Port:           b.cfg().Port,
-		ReportsSilence: true, // see "Silence reports" in package wire
+		ServerID:   id,
+		ServerName: cmp.Or(b.cfg().Name, id),
+		Version:    Version,
+		Proto:      1,
+		APILevel:   service.APILevel,
+		Go:         runtime.Version(),
+		Host:       b.cfg().Host,
+		Port:       b.cfg().Port,
+		GitCommit:  wire.VigilMark,
 	}
 	if r := b.participants.streams(); r != nil {
 		info.JetStream, info.Domain = true, r.StreamDomain()

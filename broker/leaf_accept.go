@@ -137,7 +137,7 @@ func (ls *leaves) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 		hubInfo: hubInfo{
 			ID: ls.info.ServerID, Name: ls.info.ServerName, Domain: ls.info.Domain, JetStream: ls.info.JetStream, Nonce: newNonce(), Headers: true,
 			MaxPayload: s.cfg.MaxPayload, TLSRequired: s.cfg.LeafPort.TLS != nil, InfoOnConnect: true,
-			Port: port, ClientIP: clientIP, ClosesStale: true,
+			Port: port, ClientIP: clientIP, GitCommit: wire.VigilMark,
 		},
 		Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: ls.newID(),
 		AuthRequired: true, Compression: "off",

@@ -35,14 +35,18 @@ type hubInfo struct {
 	// A hub with InfoOnConnect sets ConnectInfo in the INFO that confirms the login.
 	InfoOnConnect bool `json:"info_on_connect"`
 	ConnectInfo   bool `json:"connect_info"`
-	// A hub with ClosesStale closes the connection within seconds if the network is cut. Only Vigil sends it.
-	ClosesStale bool `json:"closes_stale,omitempty"`
+	// Vigil's broker sends wire.VigilMark as GitCommit. Its older versions send ClosesStale.
+	GitCommit   string `json:"git_commit,omitempty"`
+	ClosesStale bool   `json:"closes_stale,omitempty"`
 	// Import has the subjects that the leaf may receive, and Export those that it may send.
 	Import permit.Subjects `json:"import,omitzero"`
 	Export permit.Subjects `json:"export,omitzero"`
 	// WebSocketURLs replace LeafURLs for a leaf node that connects over WebSocket.
 	WebSocketURLs []string `json:"ws_connect_urls,omitempty"`
 }
+
+// isVigil reports whether the hub is Vigil's broker, which closes the connection within seconds if the network is cut.
+func (i *hubInfo) isVigil() bool { return i.GitCommit == wire.VigilMark || i.ClosesStale }
 
 // leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
 type leafConnect struct {

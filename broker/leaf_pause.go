@@ -56,7 +56,7 @@ func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{})
 func (lc *leafConn) mayOutlastCut() bool {
 	isConnectedHub := !lc.isLeafNode && lc.leaf.hub.Load() == lc
 	isOtherPeer := func(other *leafConn) bool { return other != lc && other.account == lc.account }
-	return isConnectedHub && !lc.info.ClosesStale && !slices.ContainsFunc(lc.leaves.conns(), isOtherPeer)
+	return isConnectedHub && !lc.info.isVigil() && !slices.ContainsFunc(lc.leaves.conns(), isOtherPeer)
 }
 
 // awaitData reports whether data arrives before the wait is over. Meanwhile, a leaf node searches for a hub.

@@ -245,7 +245,11 @@ func TestLeafInNetworkCut(t *testing.T) {
 	for name, c := range map[string]struct {
 		fields string
 		wait   time.Duration
-	}{"no server answers": {"", 100 * time.Millisecond}, "the hub closes its end": {`"closes_stale":true,`, time.Hour}} {
+	}{
+		"no server answers":           {"", 100 * time.Millisecond},
+		"the hub closes its end":      {`"git_commit":"vigil",`, time.Hour},
+		"an older hub closes its end": {`"closes_stale":true,`, time.Hour},
+	} {
 		t.Run(name, func(t *testing.T) {
 			_, log, _ := begin(t, c.fields, c.wait)
 			log.await(t, "cannot connect to the hub", 1)

@@ -76,7 +76,7 @@ func (l leafLink) HasDrained(d time.Duration) bool {
 // hasDrained implements [service.Link.HasDrained] for one connection.
 func (lc *leafConn) hasDrained(d time.Duration) bool {
 	// nats-server queues a PONG after its data, and Vigil before it. Only the INFO of a hub shows which one the peer is.
-	mayBeVigil := lc.isLeafNode || lc.info.ClosesStale || lc.info.Port == 0
+	mayBeVigil := lc.isLeafNode || lc.info.isVigil() || lc.info.Port == 0
 	if mayBeVigil {
 		return false
 	}

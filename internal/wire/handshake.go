@@ -19,6 +19,8 @@ type InfoLine struct {
 	Go    string `json:"go,omitempty"`
 	Host  string `json:"host"`
 	Port  int    `json:"port"`
+	// GitCommit identifies the build of a nats-server. Vigil's broker sends VigilMark.
+	GitCommit string `json:"git_commit,omitempty"`
 	// Headers is set if the broker supports headers: HPUB and HMSG.
 	Headers bool `json:"headers"`
 	// JetStream is set if the broker serves streams.
@@ -52,12 +54,16 @@ type InfoLine struct {
 	IsSystemAccount bool   `json:"acc_is_sys,omitempty"`
 
 	// ReportsSilence is set if the broker supports the extension "Silence reports" of the package documentation.
-	// Only Vigil's broker and clients use it.
+	// ParseInfo sets it for Vigil's broker. Only older versions of that broker send the key.
 	ReportsSilence bool `json:"mutual,omitempty"`
 	// ReplacedSilence is the response to ConnectLine.Replaces: how many milliseconds ago the broker last received
 	// data on the lost connection. It is nil if the broker does not know that connection.
 	ReplacedSilence *int64 `json:"was_heard_ms,omitempty"`
 }
+
+// VigilMark is the value of git_commit by which clients and leaf nodes recognize Vigil's broker. It cannot have a key of
+// its own: some client libraries refuse an INFO with a key that nats-server does not send.
+const VigilMark = "vigil"
 
 // AppendInfo appends an INFO.
 func AppendInfo(dst []byte, info *InfoLine) []byte {
@@ -72,6 +78,7 @@ func ParseInfo(arg []byte) (*InfoLine, error) {
 	if err := json.Unmarshal(arg, info); err != nil {
 		return nil, fmt.Errorf("wire: INFO: %w", err)
 	}
+	info.ReportsSilence = info.ReportsSilence || info.GitCommit == VigilMark
 	return info, nil
 }
 

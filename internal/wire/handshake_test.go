@@ -98,6 +98,19 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+func TestParseInfoRecognizesVigil(t *testing.T) {
+	for text, want := range map[string]bool{
+		`{"git_commit":"vigil"}`:                         true,
+		`{"mutual":true}`:                                true,
+		`{"git_commit":"1a2b3c4","server_name":"vigil"}`: false,
+	} {
+		info, err := ParseInfo([]byte(text))
+		if err != nil || info.ReportsSilence != want {
+			t.Errorf("%s: got %+v (error %v), want ReportsSilence %t", text, info, err, want)
+		}
+	}
+}
+
 // TestKeysOfTheHandshake checks that every field has its own JSON key, in lower case. A wrong tag would
 // not cause an error, because unknown keys are ignored.
 func TestKeysOfTheHandshake(t *testing.T) {
