@@ -195,6 +195,28 @@ func TestSlowConsumerOfReplies(t *testing.T) {
 	}
 }
 
+// Only a client without subscriptions gets more time, and only with the default PING settings.
+func TestAllowedSilence(t *testing.T) {
+	for _, c := range []struct {
+		cfg  Config
+		ops  string
+		want time.Duration
+	}{
+		{Config{PingInterval: defaultPingInterval}, "", 6 * time.Minute},
+		{Config{PingInterval: defaultPingInterval}, "SUB a 1\r\nUNSUB 1\r\n", 6 * time.Minute},
+		{Config{PingInterval: defaultPingInterval}, "SUB a 1\r\n", 0},
+		{Config{PingInterval: defaultPingInterval, PingMax: 3}, "", 0},
+		{Config{PingInterval: time.Minute}, "", 0},
+	} {
+		b := startTest(t, c.cfg)
+		conn := rawConn(t, b)
+		rawFlush(t, conn, c.ops)
+		if got := b.clientOf(conn).AllowedSilence(); got != c.want {
+			t.Errorf("%d PINGs every %v, %q: got %v, want %v", c.cfg.PingMax, c.cfg.PingInterval, c.ops, got, c.want)
+		}
+	}
+}
+
 // A client that has closed its side for writing still gets all output.
 func TestHalfClose(t *testing.T) {
 	lingerLong(t)

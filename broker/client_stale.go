@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"time"
+
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/stale"
 	"vigil/internal/failover"
@@ -16,6 +18,20 @@ func (c *client) SendPing(line []byte) { c.Out.SendFirst(line) }
 
 // TCP implements [stale.Conn].
 func (c *client) TCP() failover.TCP { return c.conn.TCP() }
+
+// publisherSilence is the time after which nats-server, with its defaults, closes a silent client.
+const publisherSilence = 6 * time.Minute
+
+// AllowedSilence implements [stale.Conn]. Some libraries, such as PHP's, read only while the program waits for a message.
+// Their next write to a closed connection would succeed, and the message would be lost.
+func (c *client) AllowedSilence() time.Duration {
+	cfg := c.broker.cfg()
+	hasDefaultPings := cfg.PingInterval == defaultPingInterval && cfg.PingMax == defaultPingMax
+	if !hasDefaultPings || c.Watch.AwaitsFirstOp() || c.CountSubs() > 0 {
+		return 0
+	}
+	return publisherSilence
+}
 
 // SuspicionChanged implements [stale.Conn].
 func (c *client) SuspicionChanged() { c.AnnounceSuspicion() }

@@ -85,6 +85,9 @@ type Config struct {
 	PingInterval time.Duration
 	// PingMax is how many PINGs a client may leave unanswered. When the next PING is due, the
 	// broker closes the connection instead of sending it. 0 is 2.
+	//
+	// If both have their default values, a client without subscriptions may be silent for 6 minutes,
+	// as long as its kernel acknowledges the PINGs. That needs Linux.
 	PingMax int
 
 	// LameDuckGrace is how long [Broker.LameDuck] waits before it closes the first connection. 0 is
@@ -170,8 +173,8 @@ func (c Config) WithDefaults() Config {
 		quarter := int(min(mem.OfMachine()/4, math.MaxInt)) // on 32-bit systems, the memory may not fit an int
 		c.MemoryBudget = max(quarter, 4*c.MaxPayload)
 	}
-	c.PingInterval = cmp.Or(c.PingInterval, 10*time.Second)
-	c.PingMax = cmp.Or(c.PingMax, 2)
+	c.PingInterval = cmp.Or(c.PingInterval, defaultPingInterval)
+	c.PingMax = cmp.Or(c.PingMax, defaultPingMax)
 	if c.TLS != nil {
 		t := *c.TLS
 		t.Timeout = cmp.Or(t.Timeout, defaultTLSTimeout)
@@ -263,6 +266,8 @@ func (c Config) validate() error {
 
 // maxMaxPayload is the highest MaxPayload, the same as nats-server's.
 const maxMaxPayload = 64 << 20
+
+const defaultPingInterval, defaultPingMax = 10 * time.Second, 2
 
 // heartbeat returns the configuration of the failure detector. PingInterval and PingMax mean the
 // same as in nats-server: a client is stale when a PING is due and PingMax PINGs are unanswered.

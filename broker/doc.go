@@ -63,7 +63,7 @@
 //
 // If a client has sent nothing for Config.PingInterval, the broker sends it a PING. If the client
 // does not answer, the broker closes the connection. With the defaults, this is 30 s after the last
-// byte from the client.
+// byte from the client. A client without subscriptions can have 6 minutes, see Config.PingMax.
 //
 // A queue group would lose messages in this time, so its members are checked sooner. If a member was
 // sent a message and then sends nothing for 1 s, it gets a PING. If it does not answer within half a

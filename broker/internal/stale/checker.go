@@ -131,10 +131,13 @@ func (w *Watch) carryOut(d decision, now time.Time) {
 	}
 }
 
-// handleNoAnswer closes a client that has answered no PING for some time, unless the PINGs may still be on their way.
+// handleNoAnswer closes a client that has answered no PING for some time, unless the PINGs may still be on their way,
+// or the client need not read them yet.
 func (w *Watch) handleNoAnswer(unansweredFor time.Duration, now time.Time) {
-	switch tcp := w.conn.TCP(); {
-	case tcp.IsSending(unansweredFor / 2):
+	tcp := w.conn.TCP()
+	mayStaySilent := tcp.Acknowledges(unansweredFor/2) && now.Sub(w.LastHeard()) < w.conn.AllowedSilence()
+	switch {
+	case mayStaySilent, tcp.IsSending(unansweredFor / 2):
 		w.checker.update(w, func(p *plan) { p.detector = heartbeat.NewSchedule(w.checker.usual, now) })
 	case w.attended.Load() && tcp.Known && !tcp.Acknowledges(unansweredFor): // the usual heartbeat was quicker than hostCheck
 		w.closeFor(HostGone)

@@ -17,6 +17,9 @@
 //   - An attended client has received a message that needs an ack. It is closed within 2 s if TCP shows that its machine
 //     is gone. A client that is only busy has the usual time, because its kernel acknowledges the PINGs. See [Watch.Attend].
 //
+// A client without subscriptions misses nothing if it does not read. While its kernel acknowledges the PINGs, it stays
+// suspect for up to [Conn.AllowedSilence].
+//
 // Read the files in this order:
 //
 //	watch.go     Watch: one client, and what the rest of the broker reports about it

@@ -18,16 +18,19 @@ var defaults = heartbeat.Config{Idle: 10 * time.Second, Interval: 10 * time.Seco
 // fakeConn is a client that answers no PING.
 type fakeConn struct {
 	Watch
-	tcp      func(*fakeConn) failover.TCP
-	pings    atomic.Int64
-	lastPing atomic.Int64 // Unix nanoseconds
-	closed   chan Cause
+	tcp            func(*fakeConn) failover.TCP
+	pings          atomic.Int64
+	lastPing       atomic.Int64 // Unix nanoseconds
+	allowedSilence atomic.Int64
+	closed         chan Cause
 }
 
 func (c *fakeConn) SendPing([]byte) {
 	c.lastPing.Store(time.Now().UnixNano())
 	c.pings.Add(1)
 }
+
+func (c *fakeConn) AllowedSilence() time.Duration { return time.Duration(c.allowedSilence.Load()) }
 
 func (c *fakeConn) TCP() failover.TCP    { return c.tcp(c) }
 func (c *fakeConn) SuspicionChanged()    {}
@@ -101,6 +104,23 @@ func acksUntil(d time.Duration) func(*fakeConn) failover.TCP {
 		}
 		unacked := int(pings - acked)
 		return failover.TCP{Known: true, Acked: acked, SinceAck: time.Since(lastAck), Unacked: unacked, Backoff: unacked}
+	}
+}
+
+// The allowed silence applies only while the client's kernel answers.
+func TestAllowedSilence(t *testing.T) {
+	for _, c := range []struct{ allowed, acksFor, want time.Duration }{
+		{0, time.Hour, 30 * time.Second},
+		{6 * time.Minute, 0, 30 * time.Second},
+		{6 * time.Minute, time.Hour, 6 * time.Minute},
+		{6 * time.Minute, time.Minute, 90 * time.Second},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			conn := connect(t, defaults, acksUntil(c.acksFor))
+			conn.allowedSilence.Store(int64(c.allowed))
+			time.Sleep(c.want - time.Second)
+			conn.closesAfter(t, NoAnswer, time.Second, 2*time.Second)
+		})
 	}
 }
 

@@ -14,6 +14,9 @@ type Conn interface {
 	SendPing(line []byte)
 	// TCP returns the kernel's data about the connection, if there is any.
 	TCP() failover.TCP
+	// AllowedSilence returns for how long the client may answer no PING while its kernel acknowledges them. With 0, only
+	// the usual heartbeat applies.
+	AllowedSilence() time.Duration
 	// SuspicionChanged is called after the result of [Watch.IsSuspect] has changed.
 	SuspicionChanged()
 	// CloseFor closes the connection. The client is no longer checked.
