@@ -76,7 +76,7 @@
 //
 // # Slow consumers
 //
-// Messages are queued until the loop or handler takes them, up to 65,536 messages and 64 MiB for
+// Messages are queued until the loop or handler takes them, up to 1,048,576 messages and 128 MiB for
 // each subscription. What happens when a queue is full:
 //
 //	by default     reading pauses for up to 150 ms; then the newest messages are dropped

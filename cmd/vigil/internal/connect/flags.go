@@ -131,8 +131,6 @@ type Connector struct {
 	OnEvent     func(subscriber.Event) // prints an event; nil prints none
 	Confirmed   bool                   // publisher.Config.Confirmed
 
-	MaxPending, MaxPendingBytes int // as in subscriber.Config
-
 	noSecondLine, ignoreAnnounced bool // only for subscribers
 }
 
@@ -190,7 +188,7 @@ func (c Connector) Subscriber(ctx context.Context, name string) (s *subscriber.S
 	err = c.connectAndReport(ctx, func(onEvent func(subscriber.Event)) error {
 		s, err = subscriber.Connect(ctx, c.url, subscriber.Config{Name: cmp.Or(c.Name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
 			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
-			NoSecondLine: c.noSecondLine, IgnoreAnnounced: c.ignoreAnnounced, MaxPending: c.MaxPending, MaxPendingBytes: c.MaxPendingBytes})
+			NoSecondLine: c.noSecondLine, IgnoreAnnounced: c.ignoreAnnounced})
 		return err
 	})
 	return s, err
