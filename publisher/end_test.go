@@ -181,3 +181,79 @@ func TestReplyBeforeClose(t *testing.T) {
 		})
 	}
 }
+
+func TestLateReplyConfirmsItsRequest(t *testing.T) {
+	runJob(t, publisher.Config{Confirmed: true}, func(t *testing.T, j *job) {
+		j.serve(t, func(_ *subscriber.Subscriber, m *subscriber.Msg) {
+			time.Sleep(2 * time.Millisecond)
+			testenv.Must(t, m.Respond(t.Context(), nil))
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := j.Request(ctx, "orders", nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Millisecond)
+		j.broker.Kill(t)
+		j.events.Nth(t, publisher.EventLost, 1)
+		if queued := j.Status().Queued; queued.Messages > 0 {
+			t.Errorf("%v will be sent again", queued)
+		}
+	})
+}
+
+func TestIdlePublisherClosesAtOnce(t *testing.T) {
+	for _, cfg := range []publisher.Config{{}, {NeedReceiver: true}} {
+		runJob(t, cfg, func(t *testing.T, j *job) {
+			j.broker.Crash(t)
+			began := time.Now()
+			testenv.Must(t, j.Close())
+			if took := time.Since(began); took > 0 {
+				t.Errorf("with NeedReceiver=%v, Close took %v", cfg.NeedReceiver, took)
+			}
+		})
+	}
+}
+
+// A program may exit as soon as its loop has ended.
+func TestSubscriptionsEndAfterTheLastConfirmation(t *testing.T) {
+	runJob(t, publisher.Config{}, func(t *testing.T, j *job) {
+		sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), j.broker.URL(), subscriber.Config{Dial: j.broker.Dial}))
+		pub := testenv.MustGet[*publisher.Publisher](t)(publisher.From(sub))
+		handled := testenv.MustGet[*subscriber.Subscription](t)(sub.SubscribeFunc("orders", func(*subscriber.Msg) { t.Error("a handler runs during Close") }))
+		channel := testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("other")).Channel()
+		testenv.Must(t, sub.Flush(t.Context()))
+		j.broker.Freeze(t)
+		testenv.Must(t, pub.Publish(t.Context(), "orders", nil))
+		synctest.Wait()
+		closed := make(chan error)
+		go func() { closed <- sub.Close() }()
+		select {
+		case <-handled.Done():
+			t.Error("the subscription ends too early")
+		case <-channel:
+			t.Error("the channel is closed too early")
+		case <-time.After(100 * time.Millisecond):
+		}
+		j.broker.Thaw(t)
+		err := <-closed
+		if left, ok := errors.AsType[*subscriber.UnhandledError](err); !ok || left.Messages != 1 {
+			t.Errorf("Close returns %v, want one unhandled message", err)
+		}
+	})
+}
+
+func TestDrainHandlesOwnMessages(t *testing.T) {
+	runJob(t, publisher.Config{}, func(t *testing.T, j *job) {
+		sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), j.broker.URL(), subscriber.Config{Dial: j.broker.Dial}))
+		pub := testenv.MustGet[*publisher.Publisher](t)(publisher.From(sub))
+		testenv.MustGet[*subscriber.Subscription](t)(sub.SubscribeFunc("orders", func(*subscriber.Msg) {}))
+		for range 100 {
+			testenv.Must(t, pub.Publish(t.Context(), "orders", make([]byte, 10_000)))
+		}
+		testenv.Must(t, pub.Drain(t.Context()))
+		if got := sub.Stats().Delivered; got != 100 {
+			t.Errorf("%d of 100 messages were handled", got)
+		}
+	})
+}

@@ -253,7 +253,7 @@ func (p *Publisher) Drain(ctx context.Context) error {
 		err = p.client.Refused() // messages that the broker did not allow
 	}
 	if p.receiverCheck != nil && err == nil {
-		err = p.receiverCheck.awaitResults(ctx)
+		err = p.receiverCheck.finish(ctx)
 	}
 	p.client.SendLast(ctx) // other goroutines may have published meanwhile
 	closeErr := p.close(ctx)
@@ -291,8 +291,7 @@ func (p *Publisher) sendLast(timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if p.receiverCheck != nil && p.client.Connected() { // it may have to send messages again
-		_ = p.client.Barrier(ctx)
-		_ = p.receiverCheck.awaitResults(ctx)
+		_ = p.receiverCheck.finish(ctx)
 	}
 	p.client.SendLast(ctx)
 }

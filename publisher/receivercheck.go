@@ -33,7 +33,8 @@ type receiverCheck struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	started     bool  // the first message was published, and has started the goroutines
+	started     bool // the first message was published, and has started the goroutines
+	isFinishing bool
 	refusal     error // why the server refused the subscription for answers, or nil
 	refusalConn int64 // the number of the connection with this refusal
 	tracker     msgTracker
@@ -99,6 +100,9 @@ func (c *receiverCheck) publish(ctx context.Context, subject string, header, dat
 	m := &trackedMsg{subject: subj, header: bytes.Clone(header), data: bytes.Clone(data), receipt: receipt, done: func(err error) { result.outcome <- err }}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if mayBeOnStored := c.storedBytes > 0; c.isFinishing && !mayBeOnStored { // OnStored may publish until the end
+		return nil, cmp.Or(c.p.client.Err(), ErrClosed)
+	}
 	if !c.started {
 		if _, err := c.p.client.SubscribeOr(c.prefix+"*", "", c.receive, c.onRefused); err != nil {
 			return nil, err
@@ -200,10 +204,12 @@ func (c *receiverCheck) awaitChange(ctx context.Context) error {
 	}
 }
 
-// awaitResults waits until the result of every message is known, and OnStored has returned.
-func (c *receiverCheck) awaitResults(ctx context.Context) error {
+// finish refuses further messages, and waits until the result of every message is known, and OnStored has returned.
+func (c *receiverCheck) finish(ctx context.Context) error {
+	c.p.client.SendInTime(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.isFinishing = true
 	for !c.tracker.isIdle() || c.storedBytes > 0 {
 		if err := c.awaitChange(ctx); err != nil {
 			return err

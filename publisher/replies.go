@@ -6,6 +6,7 @@ import (
 	"iter"
 	"sync"
 
+	"vigil/internal/client"
 	"vigil/internal/client/clienterr"
 )
 
@@ -34,13 +35,13 @@ const (
 func (p *Publisher) Replies(ctx context.Context, m *Msg) iter.Seq2[*Msg, error] {
 	return func(yield func(*Msg, error) bool) {
 		q := newReplyQueue()
-		receipt := requestReceipt(ctx)
+		receipt := &client.Receipt{Request: ctx}
 		reply, err := p.register(openRequest{subject: m.Subject, receipt: receipt, replies: q})
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		defer p.requests.remove(reply)
+		defer p.unregister(reply)
 		if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, receipt); err != nil {
 			yield(nil, err)
 			return

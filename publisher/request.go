@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"strconv"
 	"sync"
 
@@ -25,8 +26,9 @@ type openRequests struct {
 	prefix      string                 // "_INBOX.<random>.", empty before the first request
 	last        uint64                 // number of the last request, which is the last token of its reply subject
 	byToken     map[string]openRequest // by the last token of the reply subject
-	refusal     error                  // why the server refused the subscription for replies, or nil
-	refusalConn int64                  // the number of the connection with this refusal
+	unanswered  unansweredRequests
+	refusal     error // why the server refused the subscription for replies, or nil
+	refusalConn int64 // the number of the connection with this refusal
 }
 
 // openRequest is a request that waits for its reply.
@@ -58,12 +60,12 @@ func (p *Publisher) Request(ctx context.Context, subject string, data []byte) (*
 // RequestMsg does the same as Request, for a message with a header. It does not use m.Reply.
 func (p *Publisher) RequestMsg(ctx context.Context, m *Msg) (*Msg, error) {
 	got := make(chan answer, 1)
-	receipt := requestReceipt(ctx)
+	receipt := &client.Receipt{Request: ctx}
 	reply, err := p.register(openRequest{subject: m.Subject, receipt: receipt, result: got})
 	if err != nil {
 		return nil, err
 	}
-	defer p.requests.remove(reply)
+	defer p.unregister(reply)
 	if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, receipt); err != nil {
 		return nil, err
 	}
@@ -75,12 +77,6 @@ func (p *Publisher) RequestMsg(ctx context.Context, m *Msg) (*Msg, error) {
 	case <-p.client.Done():
 		return nil, p.client.Err()
 	}
-}
-
-// requestReceipt returns the receipt for a request whose caller waits until ctx ends.
-func requestReceipt(ctx context.Context) *client.Receipt {
-	deadline, _ := ctx.Deadline()
-	return &client.Receipt{IsRequest: true, Deadline: deadline}
 }
 
 // register adds a request and returns its reply subject. The first call subscribes to the replies.
@@ -162,14 +158,40 @@ func (r *openRequests) fail(why error, match func(openRequest) bool) {
 	}
 }
 
-// remove removes the request with this reply subject.
-func (r *openRequests) remove(reply string) {
+// unregister removes the request with this reply subject.
+func (p *Publisher) unregister(reply string) {
+	r := &p.requests
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.byToken, reply[len(r.prefix):])
+	token := reply[len(r.prefix):]
+	if req, isOpen := r.byToken[token]; isOpen {
+		delete(r.byToken, token)
+		r.unanswered.add(token, req.receipt, p.client)
+	}
 }
 
-// receiveReply is called by the connection's reader for each reply. It ignores replies to requests that have ended.
+// unansweredRequests has the receipts of requests whose caller has stopped waiting before the server confirmed them. A late
+// reply must still keep the client from sending such a request again. The client's buffers limit their number.
+type unansweredRequests struct {
+	byToken map[string]*client.Receipt
+	sweepAt int // the number at which add removes those that are not pending any more
+}
+
+func (u *unansweredRequests) add(token string, r *client.Receipt, cl *client.Client) {
+	if cl.FateOf(r) != client.Pending {
+		return
+	}
+	if len(u.byToken) >= u.sweepAt {
+		maps.DeleteFunc(u.byToken, func(_ string, r *client.Receipt) bool { return cl.FateOf(r) != client.Pending })
+		u.sweepAt = 2 * len(u.byToken)
+	}
+	if u.byToken == nil {
+		u.byToken = make(map[string]*client.Receipt)
+	}
+	u.byToken[token] = r
+}
+
+// receiveReply is called by the connection's reader for each reply. A reply to a request that has ended only confirms it.
 func (p *Publisher) receiveReply(op *wire.Op) {
 	r := &p.requests
 	token := op.Subject[bytes.LastIndexByte(op.Subject, '.')+1:]
@@ -177,6 +199,9 @@ func (p *Publisher) receiveReply(op *wire.Op) {
 	req := r.byToken[string(token)] // the zero openRequest if the request has ended
 	if req.replies == nil {         // it gets only one reply
 		delete(r.byToken, string(token))
+	}
+	if req.receipt == nil {
+		req.receipt = r.unanswered.byToken[string(token)]
 	}
 	r.mu.Unlock()
 	if req.receipt != nil {
@@ -186,7 +211,7 @@ func (p *Publisher) receiveReply(op *wire.Op) {
 	case req.result != nil:
 		req.result <- answerOf(op, req.reply) // does not block: each request gets one answer, and the channel has a buffer
 	case req.replies != nil && !req.replies.add(answerOf(op, req.reply)):
-		r.remove(req.reply)
+		p.unregister(req.reply)
 	}
 }
 

@@ -69,7 +69,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		}
 		withID.Header.Set(idHeader, p.ids.text())
 	}
-	call := storeCall{p: p, msg: withID, receipt: requestReceipt(ctx), answers: newReplyQueue(), timeout: storeTimeout}
+	call := storeCall{p: p, msg: withID, receipt: &client.Receipt{Request: ctx}, answers: newReplyQueue(), timeout: storeTimeout}
 	defer call.end()
 	var last error              // why JetStream was not available
 	noStreamSince := time.Now() // since then, the broker has reported only "no responders"
@@ -198,7 +198,7 @@ type storeCall struct {
 // end ignores further answers.
 func (c *storeCall) end() {
 	if c.reply != "" {
-		c.p.requests.remove(c.reply)
+		c.p.unregister(c.reply)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 // are left, the error wraps a *connection.UnsentError. After publisher.From, it also reports refused messages.
 func (s *Subscriber) Drain(ctx context.Context) error {
 	s.client.BeginEnd()
+	s.awaitOwnMessages(ctx)
 	subs := s.allSubs()
 	for _, sub := range subs {
 		_ = s.client.SendUnsub(sub.sid) // awaitArrival returns the error if the client is closed
@@ -32,8 +33,8 @@ func (s *Subscriber) Drain(ctx context.Context) error {
 	if unhandled > 0 {
 		err = &UnhandledError{Messages: unhandled, Err: ctx.Err()}
 	}
-	dropped := s.stop(ctx)
-	closeErr := s.close(ctx, dropped)
+	s.stop(ctx)
+	closeErr := s.close(ctx)
 	if unsent, ok := errors.AsType[*connection.UnsentError](closeErr); ok {
 		err = errors.Join(err, unsent)
 	}
@@ -53,25 +54,25 @@ func (s *Subscriber) Drain(ctx context.Context) error {
 func (s *Subscriber) Close() error {
 	began := time.Now()
 	s.client.BeginEnd()
-	dropped := s.stop(context.Background())
+	s.stop(context.Background())
 	if s.hasPublisher() {
 		s.client.AwaitPaused(context.Background(), began)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
-	return s.close(ctx, dropped)
+	return s.close(ctx)
 }
 
 // The limits of Close.
 const (
-	confirmTimeout = time.Second            // for the user's messages; the same as publisher.DefaultCloseTimeout
-	ackTimeout     = 250 * time.Millisecond // for only the last acks, and the requests to delete consumers
-	eventTimeout   = time.Second            // for OnEvent
+	confirmTimeout = time.Second // for the user's messages; the same as publisher.DefaultCloseTimeout
+	eventTimeout   = time.Second // for OnEvent
 )
 
-// stop ends the calls of handlers, and sends the last messages. It returns the number of received messages that it has
-// dropped. Loops end only in close, because a program often exits after its loop.
-func (s *Subscriber) stop(ctx context.Context) (unhandled int) {
+// stop passes no more messages to the program, which could not respond to them, and sends the last messages. Loops end
+// only in close, because a program often exits after its loop.
+func (s *Subscriber) stop(ctx context.Context) {
+	began := time.Now()
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
@@ -79,32 +80,30 @@ func (s *Subscriber) stop(ctx context.Context) (unhandled int) {
 	s.replays.Wait()
 	for _, sub := range s.allSubs() {
 		sub.dropReporter.stop()
-		if sub.handler != nil { // it could not respond any more
-			unhandled += sub.dropQueued()
-		}
+		sub.queue.pause()
+		_ = s.client.SendUnsub(sub.sid) // for the other members of a queue group; fails only if the client is closed
 	}
 	timeout := ackTimeout
 	if s.hasUserMessages() {
-		timeout = confirmTimeout
+		timeout = confirmTimeout - time.Since(began)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s.client.SendLast(ctx)
-	return unhandled
 }
 
 // hasUserMessages reports whether more than the acks and requests of Replay may be unconfirmed. Those may get lost
 // without an error: the stream delivers an unacked message again.
 func (s *Subscriber) hasUserMessages() bool { return s.hasPublisher() || s.client.HasRepliesLeft() }
 
-// close closes the client, and waits for OnEvent until ctx ends. unhandled is the result of stop.
-func (s *Subscriber) close(ctx context.Context, unhandled int) error {
+// close closes the client, and waits for OnEvent until ctx ends.
+func (s *Subscriber) close(ctx context.Context) error {
 	unsent := s.client.CloseWithin(ctx)
 	if !s.hasUserMessages() {
 		unsent = nil
 	}
 	s.feeders.Wait()
-	running := false
+	unhandled, running := 0, false
 	for _, sub := range s.allSubs() {
 		unhandled += sub.dropQueued()
 		_, _, busy := sub.queue.size()

@@ -38,6 +38,7 @@ type msgQueue struct {
 	overflowed       bool       // messages were dropped, and since then half of the queue was never free
 	spaceWanted      int        // cost of the message that waits for space, or 0
 	isClosed         bool       // no more messages will be queued
+	isPaused         bool       // receivers get no message, and do not end: Close is sending the last messages
 	isFinishedClosed bool       // finished is closed
 	err              error      // returned by loops after the last message; may be nil
 	redeliveries     int        // number of redelivered messages for which the receivers wait, or 0
@@ -314,6 +315,13 @@ func (q *msgQueue) idOf(b *block, i int) (id []byte, ok bool) {
 	return q.recentIDs.keyOf(id, subject), ok
 }
 
+// pause makes the receivers wait until close drops the messages.
+func (q *msgQueue) pause() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.isPaused = true
+}
+
 // close ends the queue: no more messages are queued. If keep is true, receivers still get the queued messages,
 // otherwise these are dropped. err is the error that loops then return. close returns the number of messages that
 // were queued.
@@ -330,6 +338,7 @@ func (q *msgQueue) close(keep bool, err error) int {
 	}
 	if !keep {
 		q.ranges, q.messages, q.bytes = rangeQueue{}, 0, 0
+		q.isPaused = false
 	}
 	q.checkFinished()
 	signal(q.ready)
@@ -340,7 +349,7 @@ func (q *msgQueue) close(keep bool, err error) int {
 // checkFinished closes the channel finished if the queue is closed and all messages were handled. It also wakes the
 // idle receivers of a closed queue, so that they end. The caller holds mu.
 func (q *msgQueue) checkFinished() {
-	if !q.isClosed {
+	if !q.isClosed || q.isPaused {
 		return
 	}
 	if q.idle > 0 {

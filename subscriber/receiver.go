@@ -38,6 +38,10 @@ func (r *receiver) next() (ok, ended bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r.release()
+	if q.isPaused {
+		r.beginIdle()
+		return false, false, nil
+	}
 	mustWait := q.oneAtATime && q.busy > 0 || q.redeliveries > 0 // for another receiver, or for redelivered messages
 	for q.messages > 0 && !mustWait {
 		b, i := q.pop()
@@ -65,10 +69,15 @@ func (r *receiver) next() (ok, ended bool, err error) {
 	}
 	r.slab = slab{} // a receiver that waits keeps no memory
 	if !q.isClosed {
-		r.isIdle = true
-		q.idle++
+		r.beginIdle()
 	}
 	return false, q.isClosed, q.err
+}
+
+// beginIdle records that the receiver waits for msgQueue.ready. The caller holds msgQueue.mu.
+func (r *receiver) beginIdle() {
+	r.isIdle = true
+	r.queue.idle++
 }
 
 // uncountDelivery subtracts the current message from the count of delivered messages, since it is skipped.

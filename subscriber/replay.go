@@ -334,6 +334,9 @@ func (r *replay) handleUnsubscribe() {
 	}
 }
 
+// ackTimeout limits how long Close waits until the broker has the last acks, and the requests to delete consumers.
+const ackTimeout = 250 * time.Millisecond
+
 // cleanUp deletes the consumer. A durable consumer stays; its unhandled messages are released for
 // other programs.
 func (r *replay) cleanUp() {

@@ -1,6 +1,7 @@
 package subscriber
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -38,6 +39,14 @@ func (s *Subscriber) hasPublisher() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.publisherRefused != nil
+}
+
+// awaitOwnMessages waits until the publisher's messages are written. An UNSUB would overtake them, and its subscription
+// would miss them.
+func (s *Subscriber) awaitOwnMessages(ctx context.Context) {
+	if s.hasPublisher() {
+		s.client.AwaitWritten(ctx)
+	}
 }
 
 // passRefused passes a refused message or subscription to the publisher, if there is one.

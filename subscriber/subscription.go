@@ -185,6 +185,9 @@ func (s *Subscription) feedChannel() {
 			return false
 		}
 	})
+	if ctx.Err() != nil { // Close is sending the last messages, and the program may exit when the channel is closed
+		<-s.subscriber.client.Done()
+	}
 }
 
 // handleLimit is called when the broker refuses the subscription because of a limit.
@@ -232,6 +235,7 @@ func (s *Subscription) Done() <-chan struct{} { return s.queue.finished }
 // broker had sent has arrived and was handled. If ctx ends first, it returns an *UnhandledError
 // with the number of messages left. Do not call it from a handler of the subscription.
 func (s *Subscription) Drain(ctx context.Context) error {
+	s.subscriber.awaitOwnMessages(ctx)
 	if err := s.subscriber.client.SendUnsub(s.sid); err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ type Client struct {
 
 	eventLoop      eventLoop
 	releaseContext func() bool   // stops waiting for the end of Config.Context
-	done           chan struct{} // closed when all goroutines except that of eventLoop have ended
+	done           chan struct{} // closed when all goroutines except those of eventLoop and conn.finish have ended
 
 	// Guarded by mu.
 	learned        liveness.Learned // the detector's measurements, for the next connection to the same server
@@ -161,7 +161,7 @@ func (cl *Client) newSearch(ctx context.Context, r search.Request, old *conn) *s
 	return cl.dialer.newSearch(ctx, r, old, cl.dropExpired)
 }
 
-// Close closes the connection, waits until all goroutines have ended, and emits EventClosed as the last event. If
+// Close closes the connection, waits for its goroutines, and emits EventClosed as the last event. If
 // messages that Publish accepted were not sent or not confirmed, it returns an *UnsentError. To avoid that, call
 // SendLast first. The first Close returns that error even if Config.Context or GiveUpAfter has closed the client before. Later
 // calls wait until the client is closed, and return nil.
@@ -204,11 +204,13 @@ func (cl *Client) Finished() int64 {
 	return cl.countFinished(cl.unfinished())
 }
 
-// HasRepliesLeft reports whether Close would count, or has counted, a message from Reply. Call BeginEnd first.
+// HasRepliesLeft reports whether the messages that Close counts may include one from Reply. Call BeginEnd first.
 func (cl *Client) HasRepliesLeft() bool {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	return cl.lastReply > cl.countFinished(cl.left())
+	// Losses and the spare line break the order in which messages are finished, so any reply may be among theirs.
+	isUnordered := cl.ledger.recent != givenUp{} || cl.spare != nil && cl.spare.tracker.unconfirmed().Messages > 0
+	return cl.lastReply > cl.countFinished(cl.left()) || isUnordered && cl.lastReply > 0
 }
 
 // countFinished returns the number of published messages without those in rest. While the client is closing, the result

@@ -140,7 +140,7 @@ func (l *serverList) len() int {
 	return n
 }
 
-// hasSeveral reports whether the user has given more than one address, or a server has announced that many.
+// hasSeveral reports whether the list has more than one address, or would have without ignoreDiscovered.
 func (l *serverList) hasSeveral() bool { return len(l.entries) > 1 || len(l.announced) > 1 }
 
 // discover adds the servers that the server in use announces in INFO. Their order is random, so that clients that

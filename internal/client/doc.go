@@ -79,7 +79,7 @@
 //	send_flush             Flush, and the other waits for published messages
 //	send_end               the last messages before Close, and the count of those that are left
 //	send_ledger *          counts the messages that were lost or dropped
-//	send_receipt *         follows a single message, for PublishSync and requests
+//	send_receipt           follows a single message, for PublishSync and requests
 //	send_chunk *           the messages of one write
 //	send_queue *           the messages to send, and which of them the next connection gets
 //	send_delay *           how long a new connection waits before its first message

@@ -73,13 +73,14 @@ func (cl *Client) delayMessages(from origin, next *conn, now time.Time) {
 	if length > 0 && !cl.out.needsSubscribers() {
 		length = 0
 	}
+	var least time.Duration
 	hasLeftGroups := from.old != nil && from.old.info.Cluster != "" && cl.subs.inGroups > 0
 	if cl.cfg.NoEcho && hasLeftGroups {
 		// The PONG for the UNSUB speaks only for the old server. The new one would still send it the client's own
 		// messages, and they would come back, or get lost.
-		length = max(length, liveness.SubscriptionSpread)
+		least = liveness.SubscriptionSpread
 	}
-	cl.delay.begin(now, length) // the writer ends it
+	cl.delay.begin(now, length, least) // the writer ends it
 	cl.delay.endBefore(now, cl.out.firstDeadline(now, cl.cfg.AwayAge))
 }
 
@@ -94,7 +95,7 @@ func (cl *Client) describeAbsence(from origin, next *conn, now time.Time) absenc
 	return absence{
 		length:           now.Sub(from.since),
 		shortLived:       from.shortLived,
-		wasServerAway:    isNewProcess || from.wasSilent || from.attempts > 1,
+		wasServerAway:    isNewProcess || from.wasSilent || from.attempts > 1 || cl.delay.wasInterrupted(),
 		knowsOtherServer: hasPeers || !isSamePlace || from.hasLeft,
 	}
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -76,9 +77,17 @@ func (tx *sender) FateOf(r *Receipt) Fate {
 	return r.fate
 }
 
-// endDelayBefore shortens the delay of the first messages for a caller with this deadline, which may be zero. mu is held.
-func (tx *sender) endDelayBefore(deadline time.Time) {
+// SendInTime shortens the delay of the first messages for a caller that waits for them until ctx ends.
+func (tx *sender) SendInTime(ctx context.Context) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.sendInTime(ctx)
+}
+
+// sendInTime is SendInTime with mu held.
+func (tx *sender) sendInTime(ctx context.Context) {
 	if tx.delay.isOn() {
+		deadline, _ := ctx.Deadline()
 		tx.delay.endBefore(time.Now(), deadline)
 		tx.wakeWriter()
 	}

@@ -1,7 +1,5 @@
 package client
 
-//vigil:pure
-
 import (
 	"math"
 	"time"

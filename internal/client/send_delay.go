@@ -21,6 +21,8 @@ const (
 	// maxFutileWaits limits the sum of the waits in a row whose connection has ended first. A server that keeps crashing
 	// would otherwise never get a message.
 	maxFutileWaits = 5 * time.Second
+	// minSendTime is the time before a deadline that RestartWait must leave for the messages and their answers.
+	minSendTime = 250 * time.Millisecond
 )
 
 // absence describes the time in which the client had no connection.
@@ -44,39 +46,46 @@ func (a absence) subscribersWait() time.Duration {
 type sendDelay struct {
 	began  time.Time
 	until  time.Time     // zero without a delay
+	least  time.Duration // nothing makes the delay shorter
 	futile time.Duration // for maxFutileWaits
 }
 
 func (d *sendDelay) isOn() bool { return !d.until.IsZero() }
 
-func (d *sendDelay) begin(now time.Time, length time.Duration) {
-	d.began = now
-	d.until = now.Add(min(length, maxFutileWaits-d.futile))
+func (d *sendDelay) begin(now time.Time, length, least time.Duration) {
+	d.began, d.least = now, least
+	d.until = now.Add(max(least, min(length, maxFutileWaits-d.futile)))
 }
 
-// endBefore leaves at least half of the time until a deadline for the messages and their answers. It ignores a deadline
-// that is zero or has passed.
+// endBefore ends the delay in time for a deadline, unless that is zero or has passed. The delay gets half of the time
+// that is left, or more for RestartWait: a shorter one usually costs messages.
 func (d *sendDelay) endBefore(now, deadline time.Time) {
-	if d.isOn() && deadline.After(now) {
-		d.until = moment.First(d.until, now.Add(deadline.Sub(now)/2))
+	if !d.isOn() || !deadline.After(now) {
+		return
 	}
+	half := now.Add(deadline.Sub(now) / 2)
+	usual := moment.Min(d.began.Add(RestartWait), deadline.Add(-minSendTime))
+	end := moment.Max(half, usual)
+	d.until = moment.Min(d.until, moment.Max(end, d.began.Add(d.least)))
 }
+
+// wasInterrupted reports whether the previous connection has ended during its delay.
+func (d *sendDelay) wasInterrupted() bool { return d.futile > 0 }
 
 // interrupt is called when the connection is lost.
 func (d *sendDelay) interrupt(now time.Time) {
 	if d.isOn() {
-		*d = sendDelay{futile: d.futile + now.Sub(d.began)}
+		*d = sendDelay{futile: d.futile + moment.Min(now, d.until).Sub(d.began)}
 	}
 }
 
-// needsSubscribers reports whether a queued message would be lost without a sign if it had no subscriber. A request gets
-// "no responders" in that case, and JetStream's subjects are for the server itself.
+// needsSubscribers reports whether a queued message is for all subscribers, so that a late one would miss it. A request needs
+// only one, and JetStream's subjects are for the server itself.
 func (q *outQueue) needsSubscribers() bool {
 	isFound := false
 	for _, c := range q.chunks {
 		c.eachWithReceipt(func(_, _ int, op *wire.Op, r *Receipt) {
-			isRequest := r != nil && r.IsRequest
-			if !isRequest && !bytes.HasPrefix(op.Subject, []byte("$JS.")) {
+			if !r.isRequest() && !bytes.HasPrefix(op.Subject, []byte("$JS.")) {
 				isFound = true
 			}
 		})
@@ -96,8 +105,9 @@ func (q *outQueue) firstDeadline(now time.Time, maxAge time.Duration) (first tim
 			first = moment.First(first, expires)
 		}
 		for _, r := range c.receipts {
-			if r.Deadline.After(now) {
-				first = moment.First(first, r.Deadline)
+			if r.isAwaited() {
+				deadline, _ := r.Request.Deadline()
+				first = moment.First(first, deadline)
 			}
 		}
 	}

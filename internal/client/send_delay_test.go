@@ -83,7 +83,11 @@ func TestWaitAfterRestart(t *testing.T) {
 			bubble(t, tc.cfg, func(r *rig) {
 				r.stop()
 				for _, m := range tc.queued {
-					err := r.client.PublishWatched(r.t.Context(), m.subject, m.reply, nil, []byte("x"), &Receipt{IsRequest: m.isRequest})
+					receipt := new(Receipt)
+					if m.isRequest {
+						receipt.Request = r.t.Context()
+					}
+					err := r.client.PublishWatched(r.t.Context(), m.subject, m.reply, nil, []byte("x"), receipt)
 					if err != nil {
 						r.t.Fatal(err)
 					}
@@ -146,7 +150,11 @@ func TestWaitFollowsTheBackoff(t *testing.T) {
 
 func TestWaitEndsInTime(t *testing.T) {
 	const limit = 400 * time.Millisecond
-	request := func(r *rig) { r.send("?", &Receipt{IsRequest: true, Deadline: time.Now().Add(limit)}) }
+	request := func(r *rig) {
+		ctx, cancel := context.WithTimeout(r.t.Context(), limit)
+		r.t.Cleanup(cancel)
+		r.send("?", &Receipt{Request: ctx})
+	}
 	end := func(r *rig) {
 		ctx, cancel := context.WithTimeout(r.t.Context(), limit)
 		defer cancel()
@@ -182,6 +190,21 @@ func TestWaitEndsInTime(t *testing.T) {
 	}
 }
 
+func TestWaitIsNotShortenedWithoutNeed(t *testing.T) {
+	bubble(t, Config{}, func(r *rig) {
+		r.stop()
+		r.publish("1")
+		ctx, cancel := context.WithTimeout(r.t.Context(), RestartWait)
+		r.send("?", &Receipt{Request: ctx})
+		cancel()
+		r.restart("new")
+		ctx, cancel = context.WithTimeout(r.t.Context(), time.Second) // as in Close
+		defer cancel()
+		r.client.SendLast(ctx)
+		r.wantWait(RestartWait)
+	})
+}
+
 func TestServerThatKeepsCrashingGetsMessages(t *testing.T) {
 	bubble(t, Config{}, func(r *rig) {
 		const life = RestartWait / 2
@@ -205,7 +228,7 @@ func TestWaitNeedsTheSamePlace(t *testing.T) {
 		c.login.serverID.ID = id
 		return c
 	}
-	cl := new(Client)
+	cl := &Client{sender: new(sender)}
 	old := at("nats:4222", "192.0.2.1:4222", "old")
 	for next, want := range map[*conn]bool{
 		at("nats:4222", "192.0.2.2:4222", "new"):  true,

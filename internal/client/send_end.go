@@ -61,12 +61,17 @@ func (tx *sender) SendLast(ctx context.Context) {
 	tx.broadcast() // for publishers that wait for space
 	tx.mu.Unlock()
 
+	tx.confirmOwn(ctx)
 	_ = tx.awaitReplies(ctx)
+	tx.confirmOwn(ctx) // a spare line that ends leaves its replies to the own line
+}
 
+// confirmOwn waits for a PONG, if the connection in use works and has unfinished messages.
+func (tx *sender) confirmOwn(ctx context.Context) {
 	tx.mu.Lock()
-	mustWait := tx.established() && tx.unfinished() != connection.UnsentError{}
+	mustWait := tx.established() && tx.own != nil && tx.out.tally.Plus(tx.own.tracker.unconfirmed()).Messages > 0
 	tx.mu.Unlock()
-	if mustWait {
+	if mustWait && ctx.Err() == nil {
 		_ = tx.Barrier(ctx)
 	}
 }

@@ -42,8 +42,7 @@ func (tx *sender) Barrier(ctx context.Context) error {
 	}
 	done := make(chan error, 1) // buffered: Barrier may have returned
 	tx.out.addPing(done)
-	deadline, _ := ctx.Deadline()
-	tx.endDelayBefore(deadline)
+	tx.sendInTime(ctx)
 	tx.wakeWriter()
 	tx.mu.Unlock()
 	select {
@@ -59,6 +58,7 @@ func (tx *sender) Barrier(ctx context.Context) error {
 func (tx *sender) AwaitWritten(ctx context.Context) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
+	tx.sendInTime(ctx)
 	tx.writtenCalls++
 	defer func() { tx.writtenCalls-- }()
 	tx.wakeWriter()

@@ -48,8 +48,8 @@ func (tx *sender) Offer(subject, reply string, header, payload []byte, r *Receip
 	n := len(subject) + len(reply) + len(header) + len(payload) + pubOverhead
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	if r != nil {
-		tx.endDelayBefore(r.Deadline)
+	if r.isRequest() {
+		tx.sendInTime(r.Request)
 	}
 	hasMaxAge := tx.cfg.AwayAge > 0
 	if hasMaxAge && !tx.established() {

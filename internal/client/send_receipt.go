@@ -1,10 +1,8 @@
 package client
 
-//vigil:pure
-
 import (
+	"context"
 	"slices"
-	"time"
 
 	"vigil/connection"
 )
@@ -13,19 +11,20 @@ import (
 type Fate uint8
 
 const (
-	Pending   Fate = iota // queued, or sent on a connection that has not ended
-	Confirmed             // the server has it
-	Answered              // its reply has arrived, so it is never sent again
-	Lost                  // its connection ended without a confirmation; the server may have it
-	Dropped               // removed from the queue. With Resend, a lost connection may have carried an earlier copy
+	Unpublished Fate = iota // the client has not accepted it
+	Pending                 // queued, or sent on a connection that has not ended
+	Confirmed               // the server has it
+	Answered                // its reply has arrived, so it is never sent again
+	Lost                    // its connection ended without a confirmation; the server may have it
+	Dropped                 // removed from the queue. With Resend, a lost connection may have carried an earlier copy
 )
 
 // Receipt follows one message through the queue and the connections. Pass it to PublishWatched or Offer, also for each
 // further copy of the message.
 type Receipt struct {
-	// Set by the caller, before the message is published.
-	IsRequest bool      // the caller waits for a reply, and gets "no responders" if there is no subscriber
-	Deadline  time.Time // of that wait, or zero
+	// Request is the context of a caller that waits for a reply, and gets "no responders" if there is no subscriber. It is
+	// nil for other messages.
+	Request context.Context
 
 	// Guarded by the client's lock.
 	fate   Fate
@@ -33,6 +32,11 @@ type Receipt struct {
 	sentOn *sentReceipts    // of the connection with the latest copy
 	upTo   connection.Tally // the messages of that connection, up to and including the copy
 }
+
+// isAwaited reports whether the message is a request whose caller still waits. r may be nil.
+func (r *Receipt) isAwaited() bool { return r.isRequest() && r.Request.Err() == nil }
+
+func (r *Receipt) isRequest() bool { return r != nil && r.Request != nil }
 
 // settle sets the fate of a pending message.
 func (r *Receipt) settle(f Fate) {

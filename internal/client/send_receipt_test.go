@@ -37,7 +37,7 @@ func TestAnsweredRequestIsNotSentAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Config{Resend: true, KeepUnconfirmed: 1 << 20}, func(r *rig) {
 				r.publish("before")
-				request := r.send("request", &Receipt{IsRequest: true})
+				request := r.send("request", &Receipt{Request: r.t.Context()})
 				r.publish("after")
 				synctest.Wait()
 				if !tc.isLate {

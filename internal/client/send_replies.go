@@ -64,7 +64,7 @@ func (tx *sender) requeueReplies(c *conn) {
 	tx.wakeWriter()
 }
 
-// endReplies is called when c, a spare line, is closed. It counts the replies that may be lost. mu is held.
+// endReplies is called once when c, a spare line, has ended. It counts the replies that may be lost. mu is held.
 func (tx *sender) endReplies(c *conn) {
 	tx.requeueReplies(c)
 	if replies := c.tracker.unconfirmed(); replies.Messages > 0 {

@@ -215,7 +215,6 @@ func (v *supervisor) recordFailure(c *conn) {
 	cl := v.client
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	cl.requeueReplies(c)
 	if c.server.address != v.own.server.address {
 		cl.dialer.servers.moveLast(c.server.address)
 	}
@@ -283,6 +282,9 @@ func (v *supervisor) promote() {
 	}
 	isConfirmed := cl.subscribeAll(cl.ctx, next)
 	if !isConfirmed {
+		cl.mu.Lock()
+		cl.endReplies(next)
+		cl.mu.Unlock()
 		v.recordFailure(next)
 		v.answer(lines.Event{Kind: lines.Ended, Loss: next.loss, DeafFrom: next.deafFrom(), Gap: gap})
 		return
