@@ -29,7 +29,9 @@ func connectProxy(r *run) client {
 	c.proxy = testenv.MustGet[*proxy.Proxy](r.t)(proxy.Listen(cfg))
 	// Ends with stopProxy, or with the test. awaitReports waits for it.
 	go func() { c.stopped <- c.proxy.Serve(ctx) }()
-	c.connect(c.proxy.Addr().String(), nats.SetCustomDialer(c))
+	// While the proxy searches for a server, all calls of nats.go wait up to its timeout.
+	c.connect(c.proxy.Addr().String(), nats.SetCustomDialer(c), nats.Timeout(nats.DefaultTimeout), nats.RetryOnFailedConnect(true))
+	testenv.Eventually(r.t, "a connection to the proxy", c.nc.IsConnected)
 	return c
 }
 
