@@ -101,7 +101,7 @@ func newProgram(seed uint64) program {
 	work := []action{publish, publish, publish, echo, request, request, respond, respond, flush, unsubscribe, reconnect, sleep}
 	g.addSome(pick(r, 0, 0, 1, 3, 6), work...)
 	g.addSome(pick(r, 0, 1, 1), sleep)
-	g.add(pick(r, publish, publish, publish, request, respond)) // the end or the fault meets recent work
+	g.add(pick(r, echo, publish, publish, request, respond)) // the end or the fault meets recent work
 	if hasFault := pick(r, false, true); hasFault {
 		g.add(pick(r, stop, kill, crash, crash))
 		g.addSome(r.IntN(3), publish, publish, request)
