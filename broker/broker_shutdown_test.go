@@ -65,6 +65,21 @@ func TestShutdownWithClientsOfAllKinds(t *testing.T) {
 	}
 }
 
+// Shutdown closes one client after the other. A publisher gets no PONG in that time, because its subscribers may be gone.
+func TestShutdownConfirmsNothingMore(t *testing.T) {
+	lingerLong(t)
+	b := startTest(t, Config{})
+	pub := rawConn(t, b)
+	b.cancelLifetime() // the step before the first client is closed
+	_, err := io.WriteString(pub, "PUB a 0\r\n\r\nPING\r\n")
+	testenv.Must(t, err)
+	testenv.Must(t, pub.(*net.TCPConn).CloseWrite())
+	got, err := io.ReadAll(pub)
+	if err != nil || strings.Contains(string(got), "PONG") {
+		t.Errorf("got %q (error %v), want no PONG", got, err)
+	}
+}
+
 func TestShutdownGivesUpWithItsContext(t *testing.T) {
 	b := startTest(t, Config{})
 	release := make(chan struct{})

@@ -364,7 +364,8 @@ func (c *client) flushAndClose(linger bool) {
 // blocked write. The caller calls end when it has closed the connection itself.
 func (c *client) limitStopWait() (end func()) {
 	waiting, cancel := context.WithCancel(c.broker.clients.aborted)
-	keepOpen := context.AfterFunc(waiting, c.closeAndDiscard)
+	var closed sync.Once
+	keepOpen := context.AfterFunc(waiting, func() { closed.Do(c.closeAndDiscard) })
 	var wait closing.StopWait
 	var step func()
 	step = func() {
@@ -379,6 +380,7 @@ func (c *client) limitStopWait() (end func()) {
 	return func() {
 		keepOpen()
 		cancel()
+		closed.Do(func() {}) // waits for a call in progress, whose warning must come before the end of the stop
 	}
 }
 
