@@ -146,7 +146,7 @@ func TestCloseIncludesRepliesOnTheExtraConnection(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	servers := natstest.StartCluster(t, 2)
-	nc, r := connectWith(t, servers[0].URL()+","+servers[1].URL(), guard.Config{Heartbeat: never}, nats.DontRandomize())
+	nc, r := connectWith(t, servers[0].URL()+","+servers[1].URL(), guard.Config{PausedWait: patience}, nats.DontRandomize())
 	jobs := make(chan *nats.Msg, 1)
 	testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "jobs", jobs))
 	r.await(connection.EventProtected, 1)
