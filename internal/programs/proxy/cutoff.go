@@ -37,13 +37,11 @@ func (c *cutoff) schedule(reset func()) {
 	}
 }
 
-// stop is called when the client's data has ended. It reports whether the client has published after the failure.
-func (c *cutoff) stop() (hasPublished bool) {
+// stop is called when the client's data has ended.
+func (c *cutoff) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.timer == nil {
-		return false
+	if c.timer != nil {
+		c.timer.Stop()
 	}
-	c.timer.Stop()
-	return true
 }

@@ -149,3 +149,17 @@ func TestClientThatClosesAtAnErrorBeforeTheServer(t *testing.T) {
 		p.awaitLog(t, want)
 	}
 }
+
+func TestMessagesOnAStaleConnectionAreLogged(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		client, server := s.loginWith(t, p, pub("a", 1))
+		s.isSilent.Store(true) // so the proxy keeps the stale connection
+		p.events.Next(t, connection.EventLost)
+		testenv.Must(t, client.Send(pub("late", 1)))
+		awaitLine(t, server, "PUB late")
+		server.Close()
+		readRest(t, client)
+		testenv.Must(t, p.stop())
+		p.awaitLog(t, "1 published message may not have reached a server")
+	})
+}

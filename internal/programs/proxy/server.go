@@ -23,6 +23,7 @@ type server struct {
 	hasPeers   atomic.Bool // an INFO has shown that the server is in a cluster, or is a leaf node
 	inLameDuck atomic.Bool
 	ownOKs     atomic.Int64 // the +OKs for the proxy's UNSUBs that are still to come, if the client is verbose
+	reported   atomic.Int64 // the unconfirmed messages in the latest event or note
 }
 
 // addInfo is called for each INFO.

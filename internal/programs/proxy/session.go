@@ -143,10 +143,9 @@ type ending struct {
 	hasReadAll bool             // the server has read up to our FIN
 	discarded  int64            // its messages after the FIN of a stop
 
-	clientErr   error        // has ended the client's data
-	hasLateData bool         // the client has published after the session had failed
-	inStop      bool         // the proxy was stopping at that time
-	login       *failedLogin // set if the client has ended the session before its login
+	clientErr error        // has ended the client's data
+	inStop    bool         // the proxy was stopping at that time
+	login     *failedLogin // set if the client has ended the session before its login
 }
 
 // isCutOff reports whether the proxy has closed a client that had not read up to the FIN.
@@ -189,7 +188,7 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 		s.cutoff.schedule(s.client.reset)
 		s.discardInput()
 	}
-	e.hasLateData = s.cutoff.stop()
+	s.cutoff.stop()
 	s.tasks.Wait()
 	return e
 }
@@ -210,9 +209,7 @@ func (s *session) finish(e ending) {
 	case s.server.spool.isLeft.Load():
 		s.deliverSpool()
 	case s.wasLostBeforeStop.Load():
-		if e.hasLateData { // the EventLost lacks these messages, and the client may never reconnect
-			s.noteUnconfirmed()
-		}
+		s.noteLateMessages()
 	case !e.hasReadAll:
 		s.reportUnconfirmed()
 		if s.mayServerReadLater(e) { // after a close, its first PONG would cause a reset
@@ -240,8 +237,12 @@ func (s *session) deliverSpool() {
 		ctx = s.proxy.shutdown.aborted
 	}
 	hasReadAll := s.server.spool.deliver(ctx) && s.server.hasReadAll()
-	if !hasReadAll && s.proxy.shutdown.hasBegun() {
+	switch {
+	case hasReadAll:
+	case s.proxy.shutdown.hasBegun():
 		s.reportUnconfirmed()
+	default:
+		s.noteLateMessages()
 	}
 }
 
@@ -262,8 +263,17 @@ func (s *session) reportUnconfirmed() {
 	}
 }
 
+// noteLateMessages logs the count again if the client has published after the EventLost. An EventResumed would include these
+// messages, but the client may end before that.
+func (s *session) noteLateMessages() {
+	if s.server.unconfirmed() > s.server.reported.Load() {
+		s.noteUnconfirmed()
+	}
+}
+
 func (s *session) noteUnconfirmed() {
 	if n := s.server.unconfirmed(); n > 0 {
+		s.server.reported.Store(n)
 		s.proxy.status.note(s.identity.Load().String(), errUnconfirmed(n).Error())
 	}
 }
@@ -276,7 +286,7 @@ func (s *session) end(loss *connection.Loss) *failedLogin {
 	}
 	s.startLinger()
 	if loss != nil {
-		s.cutoff.fail() // before the EventLost counts the messages
+		s.cutoff.fail()
 	}
 	login := s.proxy.status.end(s, loss)
 	if login != nil && login.blamesServer() {

@@ -235,6 +235,7 @@ func (st *status) beginGap(s *session, c *clientState, loss *connection.Loss) {
 		st.silent.Add(c.server.id.ID, known.deafFrom)
 	}
 	c.stale.include(c.server, s.interest())
+	c.server.reported.Store(known.unconfirmed.Messages)
 	st.emitFor(c, connection.Event{Kind: connection.EventLost, At: loss.At, Loss: loss, Unconfirmed: known.unconfirmed})
 }
 
