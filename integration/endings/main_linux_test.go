@@ -57,6 +57,9 @@ func testProgram(t *testing.T, n network, p program) {
 			runs.Go(func() {
 				t.Run(fmt.Sprint(name, " at ", kind), func(t *testing.T) {
 					o := play(t, p, n.newSite(t, p, kind), connect)
+					if !p.hasFault() && o.hasTimedOut() {
+						t.Log("not compared with the reference: the end has taken", o.endTook)
+					}
 					for _, v := range check(p, o, reference) {
 						t.Errorf("VIOLATION of %q: %s", v.rule, v.detail)
 					}
