@@ -66,7 +66,9 @@ func (c *Client) queued() int64 {
 // the same client in the previous snapshot, or nil.
 func stateOf(server *Server, c, previous *Client) (state, why string) {
 	unanswered, silence := time.Duration(c.Unanswered)*time.Millisecond, server.Now.Sub(c.Active)
-	if unanswered >= deafAfter && silence >= unanswered { // data that arrived after the PING would show that the client is alive
+	ignoresPing := unanswered >= deafAfter && silence >= unanswered // data that arrived after the PING would show that the client is alive
+	mustRead := c.NumSubs > 0 || len(c.Subs) > 0 || c.Kind == leafKind
+	if ignoresPing && mustRead {
 		return deaf, fmt.Sprintf("has not answered a PING for %s; last data from it %s ago", formatDuration(unanswered), formatDuration(silence))
 	}
 	queued := formatSize(c.queued())
@@ -86,6 +88,8 @@ func stateOf(server *Server, c, previous *Client) (state, why string) {
 		return slow, fmt.Sprintf("has been slow for %s: %s are queued for it", formatDuration(server.Now.Sub(c.SlowSince)), queued)
 	case c.Pending >= slowBacklog:
 		return slow, fmt.Sprintf("is slow: %s are queued for it", queued)
+	case ignoresPing: // some libraries read only while the program waits for a message
+		return quiet, fmt.Sprintf("has not answered a PING for %s, but has no subscriptions: it may only publish", formatDuration(unanswered))
 	case server.Vigil: // it would report an unanswered PING
 		return alive, ""
 	case previous != nil && c.InMsgs > previous.InMsgs: // the client has sent messages

@@ -40,5 +40,5 @@
 //     within seconds that a client's host does not acknowledge data. An acknowledgement says nothing about
 //     the client's program.
 //   - Vigil's broker reports how long a PING has been unanswered. It sends silent clients a PING every 10 s, so a
-//     stopped program is alive there for about 15 s, and then deaf.
+//     stopped program is alive there for about 15 s, and then deaf. Without subscriptions, it is only quiet.
 package doctor

@@ -271,7 +271,8 @@ func (s *Survey) Overview(search string, limit int) *Overview {
 		o.Servers = append(o.Servers, s.snapshot.Servers[i].toServerState())
 	}
 	o.Streams = s.snapshot.streamStates()
-	if o.States[quiet] > 0 {
+	hasNATSServer := slices.ContainsFunc(s.snapshot.Servers, func(server Server) bool { return !server.Vigil })
+	if o.States[quiet] > 0 && hasNATSServer {
 		o.Unseen = append(o.Unseen, "whether the quiet clients still read: nats-server detects a dead client only after minutes; on the server's host, vigil doctor sees a dead host within seconds, but not a stopped program")
 	}
 	o.Status, o.Summary = s.summary(o.States)

@@ -56,6 +56,31 @@ func TestOverviewCountsAFullSocket(t *testing.T) {
 	}
 }
 
+// A publisher need not read, so an unanswered PING is no problem unless its host is gone.
+func TestOverviewOfASilentClient(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind   string
+		subs   int
+		socket *Socket
+		state  string
+		status Level
+	}{
+		"publisher":                {"Client", 0, nil, quiet, Note},
+		"publisher on a dead host": {"Client", 0, &Socket{Unsent: 6, Resent: 3}, deaf, Critical},
+		"unlisted subscription":    {"Client", 1, nil, deaf, Critical},
+		"leaf connection":          {leafKind, 0, nil, deaf, Critical},
+	} {
+		snapshot := manyClients(noon, 1, func(_ int, client *Client) {
+			client.Kind, client.Subs, client.NumSubs, client.Socket = c.kind, nil, c.subs, c.socket
+			client.Unanswered, client.Active = 50_000, noon.Add(-time.Minute)
+		})
+		o := NewSurvey(snapshot, nil).Overview("", 1)
+		if o.Clients[0].State != c.state || o.Status != c.status || len(o.Unseen) > 0 {
+			t.Errorf("%s: %s, %v, unseen %q; want %s, %v", name, o.Clients[0].State, o.Status, o.Unseen, c.state, c.status)
+		}
+	}
+}
+
 // manyClients returns a snapshot of a broker with n clients. change can modify each of them.
 func manyClients(now time.Time, n int, change func(i int, c *Client)) *Snapshot {
 	server := Server{ID: "S", Now: now, Vigil: true}
