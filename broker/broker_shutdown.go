@@ -11,7 +11,8 @@ import (
 // Shutdown stops the broker in order, and waits until it has stopped. The broker handles no more input. It writes the
 // queued output of all connections, half-closes them, and waits until their peers have closed them, too. It waits 3 s for
 // a peer that does not read, up to 8 s for one that still receives, and 0.1 s for an idle one. Then it drops the rest of
-// the output, and logs a warning.
+// the output, and logs a warning. If ctx has a deadline, these waits end up to 0.5 s before it, so that a peer does not
+// make Shutdown fail.
 //
 // If ctx is done first, Shutdown closes all connections at once and returns the error of ctx. The broker continues to
 // stop. Shutdown may be called more than once.
@@ -40,6 +41,15 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 			b.log.Info("broker stopped")
 			close(b.stopped)
 		}()
+	}
+	return b.awaitStop(ctx)
+}
+
+// awaitStop waits until the broker has stopped. It ends the waits for peers if ctx has no more time for them.
+func (b *Broker) awaitStop(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok {
+		closeInTime := time.AfterFunc(closing.WaitWithin(time.Until(deadline)), b.clients.abortAll)
+		defer closeInTime.Stop()
 	}
 	select {
 	case <-b.stopped:

@@ -137,12 +137,13 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 	for name, c := range map[string]struct {
 		hasBacklog    bool
 		timeout, want time.Duration
-		wantErr       error
 		wantWarnings  int
 	}{
-		"idle":          {false, time.Hour, 100 * time.Millisecond, nil, 0},
-		"backlog":       {true, time.Hour, 3 * time.Second, nil, 3},
-		"short context": {true, time.Second / 2, time.Second / 2, context.DeadlineExceeded, 3},
+		"idle":                {false, time.Hour, 100 * time.Millisecond, 0},
+		"backlog":             {true, time.Hour, 3 * time.Second, 3},
+		"short context":       {true, time.Second / 2, time.Second / 4, 3},
+		"context of 3 s":      {true, 3 * time.Second, 2500 * time.Millisecond, 3},
+		"idle, short context": {false, 50 * time.Millisecond, 25 * time.Millisecond, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
@@ -156,8 +157,8 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 				begun := time.Now()
 				err := b.Shutdown(ctx)
 				b.WaitForShutdown()
-				if took := time.Since(begun); took != c.want || !errors.Is(err, c.wantErr) {
-					t.Errorf("stopped after %v with %v, want %v and %v", took, err, c.want, c.wantErr)
+				if took := time.Since(begun); took != c.want || err != nil {
+					t.Errorf("stopped after %v with %v, want %v and no error", took, err, c.want)
 				}
 				if strings.Count(log.String(), "output dropped") != c.wantWarnings {
 					t.Errorf("want %d warnings:\n%s", c.wantWarnings, log)
@@ -165,6 +166,21 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCancelEndsTheStop(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b, _, _ := startWithSubscribers(t, 1)
+		publishBacklog(t, b)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second/2, cancel)
+		begun := time.Now()
+		err := b.Shutdown(ctx)
+		b.WaitForShutdown()
+		if took := time.Since(begun); took != time.Second/2 || !errors.Is(err, context.Canceled) {
+			t.Errorf("stopped after %v with %v, want 500ms and the context's error", took, err)
+		}
+	})
 }
 
 // Lame duck mode ends with Shutdown while the subscriber still reads.

@@ -5,7 +5,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer b.Shutdown(ctx)
+//	defer b.Shutdown(context.Background()) // a context that is done drops the queued messages
 //	nc, err := nats.Connect(b.URL())
 //
 // It has all of core NATS: publish and subscribe with wildcards, queue groups, headers, and requests

@@ -19,7 +19,12 @@ const (
 	idleStopWait = 100 * time.Millisecond
 	// idleAfter is the time without traffic after which a peer has probably read all messages.
 	idleAfter = 2 * time.Second
+	// cleanUpTime is for the rest of a stop, after the waits for the peers.
+	cleanUpTime = 500 * time.Millisecond
 )
+
+// WaitWithin returns how long a broker may wait for its peers if it must have stopped after timeout.
+func WaitWithin(timeout time.Duration) time.Duration { return max(timeout-cleanUpTime, timeout/2) }
 
 // Output describes the output of a connection at one time.
 type Output struct {
