@@ -154,6 +154,7 @@ func (g *guard) emitConnectedLocked(c *transport.Conn) {
 	if e.Kind == connection.EventResumed {
 		g.outage.RoutesBackAt = g.order.silentIDs.RoutesBackAt(c.Server().ID, e.At)
 		g.outage.describe(e, c)
+		g.client.ForgetLoss()
 	}
 	g.events.emit(*e)
 	if g.deferred.protection != nil {

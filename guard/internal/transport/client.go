@@ -40,13 +40,13 @@ type Client struct {
 
 	nc               atomic.Pointer[nats.Conn]
 	draining, closed signal
-	confirmed        atomic.Pointer[connection.Tally] // nats.go's count at the last answered PING
-	atLoss           atomic.Pointer[connection.Tally] // from CountLossLocked; nil after a PONG
+	confirmed        atomic.Pointer[connection.Tally] // nats.go's count at the last PONG or loss
 
 	extras extraList // has its own lock
 
 	mu      sync.Mutex
 	learned liveness.Learned // round trips that the last transport has measured; guarded by mu
+	lost    connection.Tally // from CountLossLocked, until ForgetLoss; guarded by mu
 }
 
 // signal is a channel from nats.Conn.StatusChanged. Nothing receives from it, so it has a value
@@ -153,27 +153,38 @@ func (c *Client) goUntilDone(f func(context.Context)) {
 	}()
 }
 
-// UnconfirmedLocked returns the messages that the program has published since the last answered
-// PING, and the bytes of their payloads. It also works with TLS. nats.go must hold its lock, or be
-// closed.
+// UnconfirmedLocked returns the messages that may be lost and that no EventResumed has counted, and
+// the bytes of their payloads. It also works with TLS. nats.go must hold its lock, or be closed.
 func (c *Client) UnconfirmedLocked() connection.Tally {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lost.Plus(c.pendingLocked())
+}
+
+// CountLossLocked returns UnconfirmedLocked for a lost transport. No later transport can confirm
+// these messages.
+func (c *Client) CountLossLocked() connection.Tally {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lost = c.lost.Plus(c.pendingLocked())
+	c.clearPendingLocked()
+	return c.lost
+}
+
+// ForgetLoss is called when an EventResumed has counted the messages of the lost transports.
+func (c *Client) ForgetLoss() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lost = connection.Tally{}
+}
+
+// pendingLocked returns the messages that the latest transport can still confirm.
+func (c *Client) pendingLocked() connection.Tally {
 	return publishedOf(&c.Conn().Statistics).Minus(*c.confirmed.Load())
 }
 
-// CountLossLocked returns UnconfirmedLocked for a lost transport. These messages stay unconfirmed
-// until the next PONG, at which the host reports them.
-func (c *Client) CountLossLocked() connection.Tally {
-	count := c.UnconfirmedLocked()
-	c.atLoss.Store(&count)
-	return count
-}
-
-// confirmAllLocked records that a server has all messages, except those of CountLossLocked.
-func (c *Client) confirmAllLocked() {
+func (c *Client) clearPendingLocked() {
 	count := publishedOf(&c.Conn().Statistics)
-	if lost := c.atLoss.Load(); lost != nil {
-		count = count.Minus(*lost)
-	}
 	c.confirmed.Store(&count)
 }
 

@@ -190,7 +190,7 @@ func (c *Conn) mayHaveUnreadMessages() bool {
 	case c.client.Conn() == nil:
 		return c.Unconfirmed().Bytes > 0
 	}
-	return c.client.UnconfirmedLocked().Messages > 0
+	return c.client.pendingLocked().Messages > 0
 }
 
 // confirmAll is called when the server has read all that the socket has accepted.
@@ -202,6 +202,6 @@ func (c *Conn) confirmAll() {
 	c.pings.confirmBytes(c.out.bytes.Load())
 	hasConn := c.client.awaitConn()
 	if hasConn {
-		c.client.confirmAllLocked()
+		c.client.clearPendingLocked()
 	}
 }

@@ -60,7 +60,6 @@ func (c *Conn) confirm(p *ping, now time.Time) {
 	if isNew {
 		c.out.published.confirm(&p.socketCount)
 		c.client.confirmed.Store(&p.natsCount)
-		c.client.atLoss.Store(nil)
 		c.peer.addPong(p.sent, now)
 	}
 }
