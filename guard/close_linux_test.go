@@ -2,6 +2,7 @@ package guard_test
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"testing"
 	"time"
@@ -161,5 +162,32 @@ func TestCloseIncludesRepliesOnTheExtraConnection(t *testing.T) {
 	nc.Close()
 	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 1 || nc.Stats().OutMsgs != 0 {
 		t.Errorf("the event does not count a reply of the extra connection: %v", e)
+	}
+}
+
+// nats.go keeps the socket of a failed login, and Close writes a TLS alert to it. The server that reads this alert has
+// not got the reconnect buffer.
+func TestCloseAfterAFailedLoginCountsTheBuffer(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	refusing := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	defer refusing.Close()
+	url, paused := startPausingServer(t, ca.Server("127.0.0.1"))
+	nc, r := connectWith(t, url+",nats://"+refusing.Addr().String(), guard.Config{Heartbeat: never},
+		nats.Secure(ca.Client()), nats.DontRandomize(), nats.CustomReconnectDelay(func(int) time.Duration { return time.Hour }))
+	r.await(connection.EventConnected, 1)
+	testenv.Await(t, "the login", paused).Close()
+
+	socket := testenv.MustGet[net.Conn](t)(refusing.Accept())
+	defer socket.Close()
+	testenv.MustGet[int](t)(io.WriteString(socket, `INFO {"tls_required":true,"max_payload":1048576}`+"\r\n"))
+	secure := tls.Server(socket, ca.Server("127.0.0.1"))
+	testenv.MustGet[int](t)(io.WriteString(secure, "-ERR 'Authorization Violation'\r\n"))
+	publish(t, nc, 1, 5) // waits for the end of the login
+	go nc.Close()
+	_, _ = io.Copy(io.Discard, socket)
+	socket.Close()
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
+		t.Errorf("the event does not count 5 messages: %v", e)
 	}
 }

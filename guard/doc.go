@@ -118,11 +118,14 @@
 // socket, and waits until the server has read them. That usually takes one round trip. On a closed
 // socket, a PONG would cause a reset, which discards the messages. The wait ends after a second
 // without progress, unless the server is paused and owes a PONG. An idle connection closes at once.
+// The guard does not see the PONG of your own Conn.Flush. So a Close right after it waits, too, and
+// counts the flushed messages if the server fails in between.
 //
 // Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
 // is called after that wait. The event Closed counts the messages that may be lost in Unconfirmed.
-// If there are any, Close waits up to 100 ms more for OnEvent. A socket whose server is reachable
+// If there are any, both wait up to 100 ms more for OnEvent. A socket whose server is reachable
 // and owes a PONG then keeps one goroutine until the server closes it, for at most 2 minutes.
+// During a reconnect, Close may return at once: exit only after that handler or the event Closed.
 //
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard. It
 // drops its last buffer if that write times out.

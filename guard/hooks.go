@@ -82,7 +82,7 @@ func (g *guard) hookLameDuck(o *nats.Options) {
 	}
 }
 
-// hookClosed delays the program's ClosedHandler until the server has read the last messages.
+// hookClosed delays the program's ClosedHandler until the last messages are read or reported.
 // nats.go calls it before it closes the transport, and many programs exit then.
 func (g *guard) hookClosed(o *nats.Options) {
 	own := o.ClosedCB
@@ -91,7 +91,7 @@ func (g *guard) hookClosed(o *nats.Options) {
 	}
 	o.ClosedCB = func(nc *nats.Conn) {
 		if nc == g.client.Conn() {
-			g.latestTransport().AwaitClose()
+			g.latestTransport().AwaitSafeExit()
 		}
 		own(nc)
 	}

@@ -146,9 +146,15 @@ func UnflushedLocked(nc *nats.Conn) []byte {
 
 // IsConnectedLocked is nc.IsConnected while nats.go holds its lock. It returns false if the status
 // cannot be read.
-func IsConnectedLocked(nc *nats.Conn) bool {
+func IsConnectedLocked(nc *nats.Conn) bool { return hasStatusLocked(nc, nats.CONNECTED) }
+
+// IsLoggingInLocked reports whether nats.go has begun a login that has not succeeded. It returns
+// false if the status cannot be read.
+func IsLoggingInLocked(nc *nats.Conn) bool { return hasStatusLocked(nc, nats.CONNECTING) }
+
+func hasStatusLocked(nc *nats.Conn, want nats.Status) bool {
 	status := field[nats.Status](reflect.ValueOf(nc), "status")
-	return status != nil && *status == nats.CONNECTED
+	return status != nil && *status == want
 }
 
 // LastErrorLocked is nc.LastError while nats.go holds its lock. It returns fallback if the error

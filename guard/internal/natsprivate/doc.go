@@ -16,8 +16,9 @@
 //	  for:      the version of TLS, without the data race in TLSConnectionState
 //	  without:  Status has no version, and only the options make the extra connection demand TLS
 //	Conn.status
-//	  for:      distinguishing ForceReconnect from an error
-//	  without:  ForceReconnect closes the socket at once, and can lose the messages in it
+//	  for:      distinguishing ForceReconnect from an error, and a failed login from a good one
+//	  without:  ForceReconnect closes the socket at once, and can lose the messages in it;
+//	            with TLS, EventClosed may not count the reconnect buffer after a failed login
 //	Conn.err
 //	  for:      the reason of a failed login in EventRetrying
 //	  without:  the event has only the server's -ERR, and only without TLS

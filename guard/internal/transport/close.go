@@ -32,11 +32,17 @@ func (c *Conn) Close() error {
 		c.sendHeldBeforeClose()
 		c.finishClose()
 	})
+	c.AwaitSafeExit()
+	return nil
+}
+
+// AwaitSafeExit waits until the servers have read the last messages, or the program has got their
+// count. Both waits are limited. The nats.Conn must be closed.
+func (c *Conn) AwaitSafeExit() {
 	unconfirmed := c.AwaitClose()
 	if unconfirmed.Messages > 0 {
 		c.host.AwaitClosedEvent()
 	}
-	return nil
 }
 
 func (c *Conn) hasRecovered() bool {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/guard/internal/natsprivate"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
 )
@@ -25,7 +26,8 @@ type login struct {
 	isServerFull atomic.Bool
 	isOver       atomic.Bool
 
-	bytes int64 // writer.bytes at the end
+	bytes     int64 // writer.bytes at the end
+	hasFailed bool  // only known for a reconnect
 
 	// nats.go's lock guards these, also after isOver.
 	refusal      string // the text of an -ERR that TLS does not hide
@@ -35,8 +37,10 @@ type login struct {
 // HasTriedLogin reports whether the login is over. It may have failed.
 func (c *Conn) HasTriedLogin() bool { return c.login.isOver.Load() }
 
+// hasWrittenSinceLogin is false after a failed login. nats.go then writes only the end of TLS or of
+// a WebSocket, and its messages stay in the reconnect buffer.
 func (c *Conn) hasWrittenSinceLogin() bool {
-	return c.HasTriedLogin() && c.out.bytes.Load() > c.login.bytes
+	return c.HasTriedLogin() && !c.login.hasFailed && c.out.bytes.Load() > c.login.bytes
 }
 
 // IsPlain reports whether nats.go has logged in without TLS and without a WebSocket.
@@ -107,6 +111,9 @@ func (c *Conn) SetDeadline(t time.Time) error {
 		// The PING that ends the login is the only one that never waits for messages.
 		if sent := c.login.lastWrite; !sent.IsZero() {
 			c.peer.addPong(sent, time.Now())
+		}
+		if nc := c.client.Conn(); nc != nil { // nats.go holds its lock during a login
+			c.login.hasFailed = natsprivate.IsLoggingInLocked(nc)
 		}
 		c.login.bytes = c.out.bytes.Load()
 		c.pings.confirmBytes(c.login.bytes)
