@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // These clients have no background reader.
@@ -56,6 +59,27 @@ func TestPublisherGetsNoPing(t *testing.T) {
 		p.events.Next(t, connection.EventLost) // its server is watched all the same
 		if got := readRest(t, client); got != "" {
 			t.Errorf("the client has got %q", got)
+		}
+	})
+}
+
+// The client has been silent for longer than one that hangs.
+func TestIdlePublishersServerIsWatched(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		s := startFakeOn(t, n, plainInfo, nil)
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default(), network: n})
+		_, server := s.loginWith(t, p, pub("a", 1))
+		for began := time.Now(); time.Since(began) < 3*hangTime; {
+			line := testenv.MustGet[string](t)(server.In.ReadString('\n'))
+			if line == "PING\r\n" {
+				testenv.Must(t, server.Send("PONG\r\n"))
+			}
+		}
+		silentSince := time.Now()
+		lost := p.events.Next(t, connection.EventLost)
+		if d := lost.At.Sub(silentSince); d <= 0 || d > 2*time.Second {
+			t.Errorf("the loss is detected after %v", d)
 		}
 	})
 }
