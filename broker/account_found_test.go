@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // endingImport is an AccountFinder. Each user has an account of its own name. The account B imports from A
@@ -93,7 +93,7 @@ func startFor(t *testing.T, cfg broker.Config) *broker.Broker {
 
 func connectAs(t *testing.T, b *broker.Broker, user string) *nats.Conn {
 	t.Helper()
-	nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user, "secret"), nats.NoReconnect())
+	nc, err := natsclient.Connect(b.URL(), nats.UserInfo(user, "secret"), nats.NoReconnect())
 	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	return nc

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 const latencyConf = `
@@ -44,7 +44,7 @@ type latencyClients struct {
 
 func connectLatencyClients(t *testing.T, r *rival) *latencyClients {
 	connect := func(user string) *nats.Conn {
-		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo(user, user))
+		nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo(user, user))
 		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		return nc

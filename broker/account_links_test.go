@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 const linkedConf = `
@@ -59,7 +59,7 @@ func TestAccountLinks(t *testing.T) {
 	for i, r := range []*rival{startStockWith(t, linkedConf), startVigilWith(t, linkedConf)} {
 		conns := make(map[string]*nats.Conn)
 		for _, user := range []string{"a", "b", "c"} {
-			nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo(user, user), nats.CustomInboxPrefix("_INBOX."+user))
+			nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo(user, user), nats.CustomInboxPrefix("_INBOX."+user))
 			testenv.Must(t, err)
 			defer nc.Close()
 			conns[user] = nc
@@ -165,7 +165,7 @@ func TestRemovedLink(t *testing.T) {
 	b := start(t, cfg)
 	var conns [2]*nats.Conn
 	for i, user := range []string{"a", "b"} {
-		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user, user))
+		nc, err := natsclient.Connect(b.URL(), nats.UserInfo(user, user))
 		testenv.Must(t, err)
 		defer nc.Close()
 		conns[i] = nc
@@ -212,7 +212,7 @@ accounts {
 	C: { imports: [ {service: {account: B, subject: middle}, to: top} ], users: [ {user: c, password: c} ] }
 }`
 	for _, r := range []*rival{startStockWith(t, conf), startVigilWith(t, conf)} {
-		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("c", "c"))
+		nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("c", "c"))
 		testenv.Must(t, err)
 		defer nc.Close()
 		m, err := nc.Request("top", nil, patience)

@@ -15,7 +15,7 @@ import (
 	"vigil/broker"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -54,7 +54,7 @@ func TestEmbedding(t *testing.T) {
 func TestInProcess(t *testing.T) {
 	b := start(t, broker.Config{})
 	connect := func() *nats.Conn {
-		nc, err := natsserver.Connect("", nats.InProcessServer(b))
+		nc, err := natsclient.Connect("", nats.InProcessServer(b))
 		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		return nc
@@ -213,7 +213,7 @@ func BenchmarkTransport(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer func() { _ = s.Shutdown(context.Background()) }()
-			nc, err := natsserver.Connect(s.URL(), option(s))
+			nc, err := natsclient.Connect(s.URL(), option(s))
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -16,7 +16,7 @@ import (
 	"vigil/broker"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -198,7 +198,7 @@ func TestLameDuckStockClient(t *testing.T) {
 	other := start(t, broker.Config{})
 	b := start(t, broker.Config{LameDuckGrace: 50 * time.Millisecond, LameDuckDuration: time.Second})
 	called := make(chan string, 2)
-	nc, err := natsserver.Connect(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
+	nc, err := natsclient.Connect(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
 		nats.LameDuckModeHandler(func(*nats.Conn) { called <- "lame duck" }),
 		nats.ReconnectHandler(func(nc *nats.Conn) { called <- "moved to " + nc.ConnectedUrl() }))
 	testenv.Must(t, err)

@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -45,7 +46,7 @@ func runAndReadMonitor(t *testing.T, url, addr string, m monitorClient) map[stri
 	t.Helper()
 	seen := make(map[string]any)
 	connect := func(name string, options ...nats.Option) *nats.Conn {
-		nc, err := natsserver.Connect(url, append(options, nats.Name(name))...)
+		nc, err := natsclient.Connect(url, append(options, nats.Name(name))...)
 		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		return nc

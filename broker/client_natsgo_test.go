@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // patience is the timeout for events that must happen.
@@ -38,7 +38,7 @@ func start(t testing.TB, cfg broker.Config) *broker.Broker {
 
 func dialNATS(t *testing.T, b *broker.Broker, opts ...nats.Option) *nats.Conn {
 	t.Helper()
-	nc, err := natsserver.Connect(b.URL(), opts...)
+	nc, err := natsclient.Connect(b.URL(), opts...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,9 +4,10 @@ import (
 	"encoding/json"
 	"testing"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // Both brokers answer a traced message in the same way.
@@ -30,10 +31,10 @@ func TestTrace(t *testing.T) {
 			t.Parallel()
 			var said [2][]any
 			for i, r := range []*rival{startStockWith(t, conf), startVigilWith(t, conf)} {
-				nc, err := natsserver.Connect("nats://"+r.addr, nats.Name("tracer"))
+				nc, err := natsclient.Connect("nats://"+r.addr, nats.Name("tracer"))
 				testenv.Must(t, err)
 				defer nc.Close()
-				worker, err := natsserver.Connect("nats://"+r.addr, nats.Name("worker"))
+				worker, err := natsclient.Connect("nats://"+r.addr, nats.Name("worker"))
 				testenv.Must(t, err)
 				defer worker.Close()
 				orders, err := worker.SubscribeSync("orders.*")

@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 )
@@ -103,7 +104,7 @@ type leafPair struct {
 
 func dialURL(t testing.TB, url string) *nats.Conn {
 	t.Helper()
-	nc, err := natsserver.Connect(url)
+	nc, err := natsclient.Connect(url)
 	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	return nc

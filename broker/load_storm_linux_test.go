@@ -33,7 +33,8 @@ func TestStorm(t *testing.T) {
 				end := map[bool]string{true: "calm", false: "shutdown"}[calm]
 				t.Run(fmt.Sprintf("%s/%d/%s", network, processors, end), func(t *testing.T) {
 					defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(processors))
-					defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+					older := goleak.IgnoreCurrent()
+					defer func() { testenv.Must(t, testenv.FindLeaks(older)) }()
 					before := descriptors(t)
 					startStorm(t, network).run(span, calm)
 					testenv.Eventually(t, "no descriptor more than before", func() bool { return descriptors(t) <= before })

@@ -19,5 +19,5 @@ func TestMain(m *testing.M) {
 	}
 	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
 	testenv.SideBySide(8)
-	os.Exit(testenv.Run(m))
+	os.Exit(testenv.Run(m, testenv.ObjectStoreLeak...))
 }

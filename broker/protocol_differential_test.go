@@ -15,7 +15,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first random dialogue's seed")
-	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 50, 300 with VIGIL_TEST=all, or 20,000 with VIGIL_TEST=long")
+	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 50, 300 with -tags slow, or 20,000 with VIGIL_TEST=long")
 )
 
 // TestDifferential plays random dialogues against Vigil and nats-server, and compares

@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -65,7 +65,7 @@ func TestQuestions(t *testing.T) {
 			t.Parallel()
 			var said [2]any
 			for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-				nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo(c.user, c.user), nats.NoEcho())
+				nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo(c.user, c.user), nats.NoEcho())
 				testenv.Must(t, err)
 				defer nc.Close()
 				m, err := nc.Request(c.subject, []byte(c.payload), patience)
@@ -110,7 +110,7 @@ func TestRequestsByServerID(t *testing.T) {
 		{"a", b.ID() + ".KICK", false},
 		{"a", b.ID() + ".LDM", false},
 	} {
-		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(c.user, c.user))
+		nc, err := natsclient.Connect(b.URL(), nats.UserInfo(c.user, c.user))
 		testenv.Must(t, err)
 		defer nc.Close()
 		if _, err := nc.Request("$SYS.REQ.SERVER."+c.request, nil, patience); (err == nil) != c.answered {
@@ -124,13 +124,13 @@ func TestEventsOfClients(t *testing.T) {
 	t.Parallel()
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-		system, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
+		system, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
 		testenv.Must(t, err)
 		defer system.Close()
 		events, err := system.SubscribeSync("$SYS.ACCOUNT.A.*")
 		testenv.Must(t, err)
 		testenv.Must(t, system.Flush())
-		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.Name("visitor"))
+		nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.Name("visitor"))
 		testenv.Must(t, err)
 		testenv.Must(t, nc.Publish("x", []byte("hello")))
 		testenv.Must(t, nc.Flush())
@@ -207,7 +207,7 @@ func TestVarzOfLoginsAndTLS(t *testing.T) {
 	text := fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 100 }\n", cert, key) + systemConf
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, text), startVigilWith(t, text)} {
-		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("s", "s"), nats.Secure(&tls.Config{RootCAs: ca.Pool()}))
+		nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("s", "s"), nats.Secure(&tls.Config{RootCAs: ca.Pool()}))
 		testenv.Must(t, err)
 		defer nc.Close()
 		m, err := nc.Request("$SYS.REQ.SERVER.PING.VARZ", nil, patience)
@@ -255,13 +255,13 @@ func TestSystemAccountActsOnClients(t *testing.T) {
 	t.Parallel()
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-		system, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
+		system, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
 		testenv.Must(t, err)
 		defer system.Close()
 		events, err := system.SubscribeSync("$SYS.SERVER.*.CLIENT.AUTH.ERR")
 		testenv.Must(t, err)
 		testenv.Must(t, system.Flush())
-		if nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("a", "wrong"), nats.Name("visitor")); err == nil {
+		if nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("a", "wrong"), nats.Name("visitor")); err == nil {
 			nc.Close()
 			t.Fatal("a wrong password was accepted")
 		}
@@ -272,7 +272,7 @@ func TestSystemAccountActsOnClients(t *testing.T) {
 		said[i] = append(said[i], event, event["reason"])
 
 		lameDuck, closed := make(chan struct{}), make(chan struct{})
-		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.NoReconnect(),
+		nc, err := natsclient.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.NoReconnect(),
 			nats.LameDuckModeHandler(func(*nats.Conn) { close(lameDuck) }), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 		testenv.Must(t, err)
 		testenv.Must(t, nc.Flush())

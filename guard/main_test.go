@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/connection"
 	"vigil/guard"
@@ -33,7 +32,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	testenv.SideBySide(24) // nearly all of them wait for a silence to be long enough
-	goleak.VerifyTestMain(m)
+	os.Exit(testenv.Run(m))
 }
 
 // record has the events of a connection.

@@ -6,5 +6,5 @@
 // that need dropped packets are skipped. With VIGIL_REQUIRE_NAMESPACES they fail instead.
 //
 //	go test ./integration                   under a minute
-//	VIGIL_TEST=long go test ./integration   five times the crashes in a row, also behind a proxy
+//	VIGIL_TEST=long go test -tags slow ./integration   five times the crashes in a row, also behind a proxy
 package integration_test

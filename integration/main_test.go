@@ -122,7 +122,7 @@ func run(m *testing.M) int {
 
 // nothingLeft returns an error if goroutines, child processes or descriptors were left by the tests.
 func nothingLeft(before map[string]int) error {
-	err := testenv.FindLeaks()
+	err := testenv.FindLeaks(testenv.ObjectStoreLeak...)
 	if left := children(os.Getpid()); len(left) > 0 {
 		err = errors.Join(err, fmt.Errorf("children left: %v", left))
 	}

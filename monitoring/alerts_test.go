@@ -1,3 +1,5 @@
+//go:build slow
+
 // Package monitoring tests the alerting rules and the dashboard in this directory.
 package monitoring
 

@@ -1,3 +1,5 @@
+//go:build slow
+
 package monitoring
 
 import (
@@ -16,7 +18,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/subscriber"
 )
 
@@ -178,7 +180,7 @@ func denySecrets(o *server.Options) {
 }
 
 func readTooLate(t *testing.T, p *program) {
-	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(p.servers[0].URL()))
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(p.servers[0].URL()))
 	defer nc.Close()
 	js := testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(testenv.Patience)))
 	testenv.MustGet[*nats.StreamInfo](t)(js.AddStream(&nats.StreamConfig{Name: "stored", MaxMsgs: 1}))

@@ -1,3 +1,5 @@
+//go:build slow
+
 package monitoring
 
 import (
@@ -17,7 +19,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/programs/proxy"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -86,7 +88,7 @@ func (p *program) connect(url string, options ...nats.Option) {
 	quiet := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
 	onLameDuck := nats.LameDuckModeHandler(func(*nats.Conn) { p.hasSeenLameDuck.Store(true) })
 	usual := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond), quiet, onLameDuck}
-	p.nc = testenv.MustGet[*nats.Conn](p.t)(natsserver.Connect(url, append(usual, options...)...))
+	p.nc = testenv.MustGet[*nats.Conn](p.t)(natsclient.Connect(url, append(usual, options...)...))
 	p.t.Cleanup(p.nc.Close)
 	p.use = func(subject string) {
 		testenv.MustGet[*nats.Subscription](p.t)(p.nc.Subscribe(subject, func(*nats.Msg) { p.handle() }))

@@ -11,7 +11,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -93,7 +93,7 @@ func pass(t *testing.T, b *brokertest.Broker, got <-chan *nats.Msg, size int) {
 func TestCostOfLargeMessages(t *testing.T) {
 	const small, times, most = 2 << 20, 8, 64 << 20
 	b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{MaxPayload: most}})
-	nc, err := natsserver.Connect(b.URL()) // it has a long PING interval, so a busy machine does no harm
+	nc, err := natsclient.Connect(b.URL()) // it has a long PING interval, so a busy machine does no harm
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -41,7 +41,7 @@ func TestLogin(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			secured(t, tc.cfg, func(t *testing.T, b *brokertest.Broker) {
 				for _, wrong := range []nats.Option{nats.Name("none"), nats.UserInfo("ann", "wrong"), nats.Token("wrong")} {
-					nc, err := natsserver.Connect(b.URL(), wrong)
+					nc, err := natsclient.Connect(b.URL(), wrong)
 					if !errors.Is(err, nats.ErrAuthorization) {
 						t.Errorf("a wrong login: %v", err)
 					}
@@ -49,7 +49,7 @@ func TestLogin(t *testing.T) {
 						nc.Close()
 					}
 				}
-				nc, err := natsserver.Connect(b.URL(), tc.opt)
+				nc, err := natsclient.Connect(b.URL(), tc.opt)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -96,7 +96,7 @@ func TestPermissions(t *testing.T) {
 		}},
 	})
 	refused := make(chan error, 1)
-	nc, err := natsserver.Connect(b.URL(), nats.UserInfo("ann", "y"), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err }))
+	nc, err := natsclient.Connect(b.URL(), nats.UserInfo("ann", "y"), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err }))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestTLS(t *testing.T) {
 	secured(t, brokertest.Config{TLS: true}, func(t *testing.T, b *brokertest.Broker) {
 		roots := x509.NewCertPool()
 		roots.AddCert(b.CA())
-		nc, err := natsserver.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"),
+		nc, err := natsclient.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"),
 			nats.ReconnectWait(0), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1))
 		if err != nil {
 			t.Fatal(err)
@@ -142,7 +142,7 @@ func TestTLS(t *testing.T) {
 		if !strings.Contains(b.Transcript("safe"), "SUB a 1") {
 			t.Error("the transcript is not decrypted")
 		}
-		if nc, err := natsserver.Connect(b.URL()); err == nil { // unknown authority
+		if nc, err := natsclient.Connect(b.URL()); err == nil { // unknown authority
 			nc.Close()
 			t.Error("connected to a broker with an unknown certificate")
 		}
@@ -155,7 +155,7 @@ func TestBlackHoleOfTLS(t *testing.T) {
 	secured(t, brokertest.Config{TLS: true}, func(t *testing.T, b *brokertest.Broker) {
 		roots := x509.NewCertPool()
 		roots.AddCert(b.CA())
-		nc, err := natsserver.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"))
+		nc, err := natsclient.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,7 +195,7 @@ func TestLoginByCertificate(t *testing.T) {
 	roots.AddCert(b.CA())
 	for name, welcome := range map[string]bool{"ann.example": true, "joe.example": false} {
 		mine := ca.Issue(name)
-		nc, err := natsserver.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{mine}, MinVersion: tls.VersionTLS12}))
+		nc, err := natsclient.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{mine}, MinVersion: tls.VersionTLS12}))
 		if (err == nil) != welcome {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -224,7 +224,7 @@ func TestCutAtOfTLS(t *testing.T) {
 		roots := x509.NewCertPool()
 		roots.AddCert(b.CA())
 		closed := make(chan struct{})
-		nc, err := natsserver.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"),
+		nc, err := natsclient.Connect(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"),
 			nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 		if err != nil {
 			t.Fatal(err)

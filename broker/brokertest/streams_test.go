@@ -10,14 +10,14 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 func TestStreamsSurviveARestart(t *testing.T) {
 	t.Parallel()
 	streams := jetstream.New(jetstream.Config{Dir: t.TempDir()})
 	b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{Participants: []broker.Participant{streams}}})
-	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), nats.ReconnectWait(10*time.Millisecond), nats.MaxReconnects(-1)))
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(b.URL(), nats.ReconnectWait(10*time.Millisecond), nats.MaxReconnects(-1)))
 	defer nc.Close()
 	js := testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(testTimeout)))
 	testenv.MustGet[*nats.StreamInfo](t)(js.AddStream(&nats.StreamConfig{Name: "ORDERS", Subjects: []string{"orders"}}))

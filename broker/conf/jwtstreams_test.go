@@ -15,7 +15,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 func must[T any](value T, err error) T {
@@ -101,7 +101,7 @@ func useJWTStreams(t *testing.T, serve func(*testing.T, string) (url string, sto
 	request := jwt.NewGenericClaims(operator.Subject)
 	request.Data["accounts"] = []string{must(pushed.PublicKey()), must(preloaded.PublicKey())}
 	s.ask(s.connect(s.system), "$SYS.REQ.CLAIMS.DELETE "+must(request.Encode(s.operator)))
-	_, err := natsserver.Connect(s.url, s.user(preloaded))
+	_, err := natsclient.Connect(s.url, s.user(preloaded))
 	s.results = append(s.results, fmt.Sprint("a user of a deleted account is refused: ", err != nil))
 	s.push(pushed, limits(jwt.JetStreamLimits{DiskStorage: 1 << 20}))
 	s.ask(s.connect(pushed), "S")
@@ -129,7 +129,7 @@ func (s *jwtSetup) user(account nkeys.KeyPair) nats.Option {
 }
 
 func (s *jwtSetup) connect(account nkeys.KeyPair) *nats.Conn {
-	nc := must(natsserver.Connect(s.url, s.user(account), nats.NoReconnect(), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})))
+	nc := must(natsclient.Connect(s.url, s.user(account), nats.NoReconnect(), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})))
 	s.t.Cleanup(nc.Close)
 	return nc
 }

@@ -17,7 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // Values of settings that inWords shows as words.
@@ -254,7 +254,7 @@ func inWords(value, standard int64) string {
 // ms later.
 func TestAccountWithoutSubscriptions(t *testing.T) {
 	addr, _ := startVigil(t, write(t, "test.conf", "no_auth_user: a\naccounts { A { users: [ {user: a, password: a} ], limits { max_subscriptions: 0 } } }"))
-	if _, err := natsserver.Connect("nats://" + addr); err == nil || !strings.Contains(err.Error(), "maximum subscriptions exceeded") {
+	if _, err := natsclient.Connect("nats://" + addr); err == nil || !strings.Contains(err.Error(), "maximum subscriptions exceeded") {
 		t.Error(err)
 	}
 }
@@ -298,7 +298,7 @@ func TestZerosOfStreams(t *testing.T) {
 // and fetches some. It returns the error codes, and the limits of the streams and consumers.
 func useStreams(t *testing.T, url string) string {
 	t.Helper()
-	nc, err := natsserver.Connect(url)
+	nc, err := natsclient.Connect(url)
 	if err != nil {
 		t.Fatal(err)
 	}

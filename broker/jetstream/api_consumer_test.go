@@ -13,6 +13,7 @@ import (
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -181,7 +182,7 @@ func TestStalePinnedClient(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	b, network := start(t, ""), new(silentNetwork)
-	pinned, err := natsserver.Connect(b.URL(), nats.SetCustomDialer(network), nats.NoReconnect())
+	pinned, err := natsclient.Connect(b.URL(), nats.SetCustomDialer(network), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}

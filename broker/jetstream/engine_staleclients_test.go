@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // silentNetwork is a network for one client, which can stop without closing its connection.
@@ -66,7 +66,7 @@ func TestStaleClient(t *testing.T) {
 	t.Parallel()
 	b := start(t, "")
 	l := new(silentNetwork)
-	stale, err := natsserver.Connect(b.URL(), nats.SetCustomDialer(l), nats.NoReconnect())
+	stale, err := natsclient.Connect(b.URL(), nats.SetCustomDialer(l), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestStaleClient(t *testing.T) {
 		return m
 	}
 	busyNetwork := new(silentNetwork)
-	busy, err := natsserver.Connect(b.URL(), nats.SetCustomDialer(busyNetwork), nats.NoReconnect())
+	busy, err := natsclient.Connect(b.URL(), nats.SetCustomDialer(busyNetwork), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}

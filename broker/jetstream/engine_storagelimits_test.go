@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 const (
@@ -48,7 +48,7 @@ func eachStorageLimit(t *testing.T, test func(*limitTest)) {
 				t.Fatal(err)
 			}
 			defer stop(t, b)
-			nc, err := natsserver.Connect(b.URL())
+			nc, err := natsclient.Connect(b.URL())
 			if err != nil {
 				t.Fatal(err)
 			}

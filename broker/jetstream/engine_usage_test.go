@@ -15,6 +15,7 @@ import (
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/msgids"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -131,7 +132,7 @@ func TestDomainInAnswers(t *testing.T) {
 		stock := natsserver.Start(t, server.Options{JetStream: true, JetStreamDomain: domain, StoreDir: t.TempDir()})
 		var conns [2]*nats.Conn
 		for i, url := range []string{b.URL(), stock.ClientURL()} {
-			conns[i], err = natsserver.Connect(url)
+			conns[i], err = natsclient.Connect(url)
 			testenv.Must(t, err)
 			defer conns[i].Close()
 		}
@@ -160,7 +161,7 @@ func TestDomain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

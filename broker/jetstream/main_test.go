@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 func TestMain(m *testing.M) {
@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 	}
 	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
 	testenv.SideBySide(24)
-	os.Exit(testenv.Run(m))
+	os.Exit(testenv.Run(m, testenv.ObjectStoreLeak...))
 }
 
 // start starts a broker with streams in a directory. With "", the streams are only in memory.
@@ -46,7 +46,7 @@ func stop(t testing.TB, b *broker.Broker) {
 // connect connects a client and closes it at the end of the test.
 func connect(t testing.TB, url string) *nats.Conn {
 	t.Helper()
-	nc, err := natsserver.Connect(url)
+	nc, err := natsclient.Connect(url)
 	if err != nil {
 		t.Fatal(err)
 	}

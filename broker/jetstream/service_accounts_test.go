@@ -13,7 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // Each account has its own streams, even after a restart. Their names and subjects can be the same
@@ -33,7 +33,7 @@ func TestAccounts(t *testing.T) {
 		}
 		clients := make(map[string]*nats.Conn)
 		for _, u := range users {
-			nc, err := natsserver.Connect(b.URL(), nats.UserInfo(u.Name, "secret"))
+			nc, err := natsclient.Connect(b.URL(), nats.UserInfo(u.Name, "secret"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -178,7 +178,7 @@ func TestStreamsWithLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := natsserver.Connect(b.URL(), nats.UserInfo("u", "secret"))
+	nc, err := natsclient.Connect(b.URL(), nats.UserInfo("u", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestStreamsOfAnotherAccount(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stop(t, b) })
-	nc, err := natsserver.Connect(b.URL(), nats.UserInfo("B", "secret"))
+	nc, err := natsclient.Connect(b.URL(), nats.UserInfo("B", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func TestDeliveriesAreStoredOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stop(t, b) })
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func TestRequestsMatchTheirSubjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stop(t, b) })
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // Tools for nats-server read the streams from /jsz, and find out from the other answers that there are streams.
@@ -20,7 +20,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

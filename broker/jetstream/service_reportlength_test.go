@@ -13,7 +13,7 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // A report is refused if and only if its JSON is too long, with nine digits for each fraction of a second.
@@ -65,7 +65,7 @@ func startRandomStreams(t *testing.T, random *rand.Rand) *streamService {
 	testenv.Must(t, err)
 	t.Cleanup(func() { stop(t, b) })
 	for _, user := range cfg.Users {
-		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user.Name, "secret"))
+		nc, err := natsclient.Connect(b.URL(), nats.UserInfo(user.Name, "secret"))
 		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		addRandomStreams(t, nc, random)

@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // brokerVariable makes a process of this test run a broker. Its value has the port, the monitoring
@@ -68,7 +68,7 @@ func TestKilledBroker(t *testing.T) {
 	t.Parallel()
 	port, dir := testenv.Port(t), t.TempDir()
 	child := startChild(t, port, 0, dir)
-	nc, err := natsserver.Connect(fmt.Sprintf("nats://127.0.0.1:%d", port), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(0, 0))
+	nc, err := natsclient.Connect(fmt.Sprintf("nats://127.0.0.1:%d", port), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(0, 0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -91,7 +92,7 @@ func (p *brokerPair) start() {
 	}
 	stock := natsserver.Start(p.t, server.Options{Port: server.RANDOM_PORT, JetStream: true, StoreDir: p.dirs[1]})
 	dial := func(url string) *nats.Conn {
-		nc, err := natsserver.Connect(url)
+		nc, err := natsclient.Connect(url)
 		if err != nil {
 			p.t.Fatal(err)
 		}

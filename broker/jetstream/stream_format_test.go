@@ -14,7 +14,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 var writeFormat = flag.Bool("write-format", false, "write the missing samples in testdata")
@@ -213,7 +213,7 @@ func startAccounts(t *testing.T, dir string, journal int) (*broker.Broker, map[s
 	if err != nil {
 		t.Fatal(err)
 	}
-	app, err := natsserver.Connect(b.URL(), nats.UserInfo("app", "secret"))
+	app, err := natsclient.Connect(b.URL(), nats.UserInfo("app", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}

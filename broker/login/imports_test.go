@@ -12,7 +12,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // Vigil and nats-server accept the same imports of accounts with JWTs.
@@ -57,7 +57,7 @@ func TestImports(t *testing.T) {
 		connect := func(account nkeys.KeyPair) *nats.Conn {
 			key := newKey(t)
 			token := a.user(key, account, nil)
-			nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(url, nats.UserJWT(func() (string, error) { return token, nil }, key.Sign)))
+			nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(url, nats.UserJWT(func() (string, error) { return token, nil }, key.Sign)))
 			t.Cleanup(nc.Close)
 			return nc
 		}

@@ -17,7 +17,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // authority is an operator with two accounts.
@@ -258,7 +258,7 @@ func TestDirectory(t *testing.T) {
 	b := start(t, cfg)
 	text := a.user(key, a.account, nil)
 	closed := make(chan struct{})
-	nc, err := natsserver.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, key.Sign),
+	nc, err := natsclient.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, key.Sign),
 		nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // apiResponse is the part of a response that is the same for both brokers.
@@ -157,7 +157,7 @@ func TestPushByOthers(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, SystemAccount: a.system})
 	user := newKey(t)
 	text := a.user(user, a.account, nil)
-	nc, err := natsserver.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
+	nc, err := natsclient.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestOperatorsAreTold(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, MonitorPort: broker.RandomPort})
 	user := newKey(t)
 	text := a.user(user, a.account, nil)
-	nc, err := natsserver.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
+	nc, err := natsclient.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/websocket"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -100,7 +101,7 @@ func TestBrokenConnectionsAreClosed(t *testing.T) {
 		t.Skip(err)
 	}
 	b, addr := start(t, broker.Config{}, websocket.Config{})
-	publisher, err := natsserver.Connect(b.ClientURL())
+	publisher, err := natsclient.Connect(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // subscribe connects a client with a receive buffer of fixed size, which subscribes to x.
@@ -53,7 +53,7 @@ func subscribe(tb testing.TB, addr string) (net.Conn, *bufio.Reader) {
 func TestSlowReader(t *testing.T) {
 	b, addr := start(t, broker.Config{}, websocket.Config{})
 	conn, in := subscribe(t, addr)
-	publisher, err := natsserver.Connect(b.ClientURL())
+	publisher, err := natsclient.Connect(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestSlowReader(t *testing.T) {
 func TestFrameCutOff(t *testing.T) {
 	b, addr := start(t, broker.Config{WriteDeadline: 100 * time.Millisecond}, websocket.Config{})
 	_, in := subscribe(t, addr)
-	publisher, err := natsserver.Connect(b.ClientURL())
+	publisher, err := natsclient.Connect(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}

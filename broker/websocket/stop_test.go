@@ -13,14 +13,14 @@ import (
 	"vigil/broker"
 	"vigil/broker/websocket"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
 // A message counts even if it arrives in one read with the close frame.
 func TestMessageBeforeTheCloseFrame(t *testing.T) {
 	b, addr := start(t, broker.Config{}, websocket.Config{})
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	testenv.Must(t, err)
 	defer nc.Close()
 	sub, err := nc.SubscribeSync("last")
@@ -53,13 +53,13 @@ func TestStopDeliversTheBacklog(t *testing.T) {
 			if cfg.TLS != nil {
 				url, options = "wss://"+addr, append(options, nats.Secure(ca.Client()))
 			}
-			browser, err := natsserver.Connect(url, options...)
+			browser, err := natsclient.Connect(url, options...)
 			testenv.Must(t, err)
 			defer browser.Close()
 			_, err = browser.SubscribeSync("a")
 			testenv.Must(t, err)
 			testenv.Must(t, browser.FlushTimeout(testTimeout))
-			pub, err := natsserver.Connect(b.URL(), nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { link.paused.Unlock() }))
+			pub, err := natsclient.Connect(b.URL(), nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { link.paused.Unlock() }))
 			testenv.Must(t, err)
 			defer pub.Close()
 

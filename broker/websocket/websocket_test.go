@@ -7,23 +7,23 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"os"
 	"testing"
 	"time"
 
 	client "github.com/coder/websocket"
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/broker"
 	"vigil/broker/websocket"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
 const testTimeout = testenv.Patience
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // start starts a broker that lets browsers in, and returns the address for them.
 func start(t *testing.T, cfg broker.Config, ws websocket.Config) (b *broker.Broker, addr string) {
@@ -66,12 +66,12 @@ func TestMessages(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b, addr := start(t, broker.Config{}, c.cfg)
-			browser, err := natsserver.Connect(c.scheme+addr, c.options...)
+			browser, err := natsclient.Connect(c.scheme+addr, c.options...)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer browser.Close()
-			other, err := natsserver.Connect(b.URL())
+			other, err := natsclient.Connect(b.URL())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +184,7 @@ func TestStuckClient(t *testing.T) {
 	if err := ws.Write(ctx, client.MessageBinary, []byte("SUB x 1\r\n")); err != nil {
 		t.Fatal(err)
 	}
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +257,7 @@ func TestFanOut(t *testing.T) {
 	b, addr := start(t, broker.Config{}, websocket.Config{})
 	subs := make([]*nats.Subscription, 10)
 	for i := range subs {
-		browser, err := natsserver.Connect("ws://" + addr)
+		browser, err := natsclient.Connect("ws://" + addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -269,7 +269,7 @@ func TestFanOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	publisher, err := natsserver.Connect(b.URL())
+	publisher, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -43,7 +44,7 @@ func TestDoctorFollowsMessages(t *testing.T) {
 	here := startCluster("here")
 	there := startCluster("there", &server.RemoteGatewayOpts{Name: "here", URLs: []*url.URL{{Scheme: "nats", Host: here.GatewayAddr().String()}}})
 	connect := func(s *server.Server, user string, subjects ...string) *nats.Conn {
-		nc, err := natsserver.Connect(s.ClientURL(), nats.UserInfo(user, "p"), nats.Name(user))
+		nc, err := natsclient.Connect(s.ClientURL(), nats.UserInfo(user, "p"), nats.Name(user))
 		if err != nil {
 			t.Fatal(err)
 		}

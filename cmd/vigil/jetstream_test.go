@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // Stored messages are still there after a restart, with long and with short flags.
@@ -43,7 +43,7 @@ func TestBrokerKeepsStreams(t *testing.T) {
 
 func streamsOf(t *testing.T, url string, options ...nats.Option) jetstream.JetStream {
 	t.Helper()
-	nc, err := natsserver.Connect(url, options...)
+	nc, err := natsclient.Connect(url, options...)
 	if err != nil {
 		t.Fatal(err)
 	}

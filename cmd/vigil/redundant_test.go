@@ -7,7 +7,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // startTwoServers starts a cluster of two nats-servers, and returns them with the value for --server.
@@ -34,7 +34,7 @@ func TestSubRedundant(t *testing.T) {
 	servers, urls := startTwoServers(t)
 	sub := start(t, nil, "", "sub", "-s", urls, "orders", "--redundant", "--raw")
 	inUse, second := awaitSecondServer(t, sub, servers)
-	nc, err := natsserver.Connect(second.URL())
+	nc, err := natsclient.Connect(second.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestReplyRedundant(t *testing.T) {
 	servers, urls := startTwoServers(t)
 	reply := start(t, nil, "", "reply", "-s", urls, "count", "{{Count}}", "--redundant", "--queue", "", "--count", "2")
 	inUse, _ := awaitSecondServer(t, reply, servers)
-	nc, err := natsserver.Connect(inUse.URL())
+	nc, err := natsclient.Connect(inUse.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

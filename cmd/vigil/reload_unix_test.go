@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
 
@@ -145,7 +145,7 @@ func TestReloadByMessage(t *testing.T) {
 	path := writeConf(t, filepath.Join(t.TempDir(), "nats.conf"), conf(""))
 	r := runBroker(t, "-c", path)
 	connect := func(user string) (*nats.Conn, error) {
-		return natsserver.Connect(r.url, nats.UserInfo(user, "sesame"))
+		return natsclient.Connect(r.url, nats.UserInfo(user, "sesame"))
 	}
 	admin, err := connect("admin")
 	if err != nil {

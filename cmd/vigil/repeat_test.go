@@ -7,13 +7,14 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 func TestReqRepeatAfter(t *testing.T) {
 	t.Parallel()
 	url := natsserver.Start(t, server.Options{}).ClientURL()
-	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(url))
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(url))
 	defer nc.Close()
 	copies := map[string]int{}
 	testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("price.*", func(m *nats.Msg) {

@@ -11,14 +11,14 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // sendRequests sends requests and waits until the broker has delivered them. answer waits for the
 // next reply.
 func sendRequests(t *testing.T, url, subject string, requests ...string) (answer func() (string, error)) {
 	t.Helper()
-	nc, err := natsserver.Connect(url)
+	nc, err := natsclient.Connect(url)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // runTestBroker runs the program and returns the URLs of the broker and the control. The test fails if the program
@@ -107,7 +107,7 @@ curl "$CONTROL/v1/transcript?client=orders"
 func TestCommandsOfThePage(t *testing.T) {
 	t.Parallel()
 	broker, control := runTestBroker(t)
-	nc, err := natsserver.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(6),
+	nc, err := natsclient.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(6),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.RetryOnFailedConnect(true), nats.Timeout(500*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -164,7 +164,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 		t.Fatalf("the authority is %q", ca)
 	}
 	secure := nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12})
-	nc, err := natsserver.Connect(broker, secure, nats.UserInfo("ann", "secret"))
+	nc, err := natsclient.Connect(broker, secure, nats.UserInfo("ann", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 	if nc.MaxPayload() != 2000 {
 		t.Errorf("the payload is limited to %d bytes, want 2000", nc.MaxPayload())
 	}
-	if nc, err := natsserver.Connect(broker, secure, nats.UserInfo("ann", "wrong")); err == nil {
+	if nc, err := natsclient.Connect(broker, secure, nats.UserInfo("ann", "wrong")); err == nil {
 		nc.Close()
 		t.Error("connected with a wrong password")
 	}
@@ -184,7 +184,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 	if status, text := ask(t, http.MethodPost, control+"/v1/restart", ""); status != http.StatusOK {
 		t.Fatal(text)
 	}
-	again, err := natsserver.Connect(broker, secure, nats.UserInfo("ann", "secret"))
+	again, err := natsclient.Connect(broker, secure, nats.UserInfo("ann", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +250,7 @@ func TestTestBrokerByHand(t *testing.T) {
 	broker := nextLine(urls, "nats://127.0.0.1:")
 	control := nextLine(urls, "http://127.0.0.1:")
 	nextLine(prompts, "The broker runs.")
-	nc, err := natsserver.Connect(broker, nats.ReconnectWait(10*time.Millisecond), nats.MaxReconnects(-1))
+	nc, err := natsclient.Connect(broker, nats.ReconnectWait(10*time.Millisecond), nats.MaxReconnects(-1))
 	testenv.Must(t, err)
 	defer nc.Close()
 

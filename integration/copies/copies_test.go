@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -12,14 +13,13 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"go.uber.org/goleak"
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // The brokers run in this process, so that the race detector checks them.
 var brokers = map[string]func(t *testing.T) (addr string){

@@ -6,5 +6,5 @@
 // it must find the error in histories with one changed message.
 //
 //	go test -race ./integration/copies                    some seconds
-//	VIGIL_TEST=long go test -race ./integration/copies    more messages, more often
+//	VIGIL_TEST=long go test -tags slow -race ./integration/copies    more messages, more often
 package copies_test

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"go.uber.org/goleak"
 
 	"vigil/broker"
 	"vigil/heartbeat"
@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testenv.SideBySide(4)
-	goleak.VerifyTestMain(m)
+	os.Exit(testenv.Run(m))
 }
 
 // patience limits the wait for events that must happen.

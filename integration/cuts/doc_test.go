@@ -3,6 +3,6 @@
 // and with the losses that the clients reported. The comparison is tested with histories that contain one error each.
 //
 //	go test ./integration/cuts                    40 cuts of each client
-//	VIGIL_TEST=all go test ./integration/cuts     200
-//	VIGIL_TEST=long go test ./integration/cuts    10,000
+//	go test -tags slow ./integration/cuts     200
+//	VIGIL_TEST=long go test -tags slow ./integration/cuts    10,000
 package cuts_test

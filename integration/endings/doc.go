@@ -3,7 +3,7 @@
 // proxy, at the broker and at nats-server. Plain nats.go at nats-server is the reference. check.go has the rules.
 //
 //	go test ./integration/endings                       a few programs
-//	VIGIL_TEST=long go test ./integration/endings       300 programs
+//	VIGIL_TEST=long go test -tags slow ./integration/endings       300 programs
 //	go test -v ./integration/endings -seeds 17,20-30    these programs, with all events
 //
 // The seed fixes the program, but not the timing. So repeat a failed seed with -count.

@@ -8,7 +8,7 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // natsGo drives plain nats.go. The drivers of the guard and the proxy extend it.
@@ -56,7 +56,7 @@ func (c *natsGo) connect(url string, more ...nats.Option) {
 		nats.ClosedHandler(func(*nats.Conn) { close(c.closed) }),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.log("    nats.go: " + err.Error()) }),
 	}
-	c.nc = testenv.MustGet[*nats.Conn](c.t)(natsserver.Connect(url, append(options, more...)...))
+	c.nc = testenv.MustGet[*nats.Conn](c.t)(natsclient.Connect(url, append(options, more...)...))
 	c.t.Cleanup(c.nc.Close)
 }
 

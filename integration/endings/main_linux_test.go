@@ -29,7 +29,7 @@ var drivers = map[string]func(*run) client{"clients": connectClients, "guard": c
 func TestMain(m *testing.M) {
 	testenv.Play(map[string]func([]string) error{serveCommand: serve})
 	testenv.SideBySide(6)
-	os.Exit(fault.RunIsolated(func() int { return testenv.Run(m) }))
+	os.Exit(fault.RunIsolated(func() int { return testenv.Run(m, testenv.ObjectStoreLeak...) }))
 }
 
 func TestEndings(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"vigil/broker"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -99,7 +100,7 @@ func startWitness(s runningServer, path string) (awaitJournal func() error, err 
 	if err != nil {
 		return nil, err
 	}
-	nc, err := natsserver.Connect("", nats.InProcessServer(s), nats.NoReconnect())
+	nc, err := natsclient.Connect("", nats.InProcessServer(s), nats.NoReconnect())
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
@@ -38,7 +37,7 @@ func TestMain(m *testing.M) {
 		status = 1
 	}
 	if status == 0 {
-		if err := goleak.Find(); err != nil {
+		if err := testenv.FindLeaks(); err != nil {
 			fmt.Fprintln(os.Stderr, "FAIL:", err)
 			status = 1
 		}

@@ -1,7 +1,7 @@
 // Package promise_test measures what Vigil promises: a client knows within two seconds that its
 // server is dead. The test needs the machine for itself, because it excuses no delay:
 //
-//	VIGIL_TEST=promise go test ./integration/promise
+//	VIGIL_TEST=promise go test -tags slow ./integration/promise
 package promise_test
 
 import (

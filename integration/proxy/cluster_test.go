@@ -9,7 +9,7 @@ import (
 
 	"vigil/integration/internal/cluster"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // The only login that the servers accept.
@@ -55,7 +55,7 @@ func urlsOf(c cluster.Cluster) string { return c[0].URL() + "," + c[1].URL() + "
 // connect connects the test itself.
 func connect(t testing.TB, url string) *nats.Conn {
 	t.Helper()
-	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(withLogin(url), nats.NoReconnect()))
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(withLogin(url), nats.NoReconnect()))
 	t.Cleanup(nc.Close)
 	return nc
 }

@@ -1,8 +1,8 @@
 // Package proxy_test tests "vigil proxy" with the clients nats.js, nats.c and nats.go, all with their default settings.
 // Each client, its proxy, and each of three nats-servers is a process. A power loss drops real packets.
 //
-//	VIGIL_TEST=all go test ./integration/proxy
-//	VIGIL_TEST=long go test -v -run Goals ./integration/proxy
+//	go test -tags slow ./integration/proxy
+//	VIGIL_TEST=long go test -tags slow -v -run Goals ./integration/proxy
 //	go test -run '^$' -bench CPU -benchtime 5x ./integration/proxy
 //
 // # The client programs
@@ -50,6 +50,6 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(programDir)
 		defer commands.Remove()
-		return testenv.Run(m)
+		return testenv.Run(m, testenv.ObjectStoreLeak...)
 	}))
 }

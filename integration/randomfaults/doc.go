@@ -3,9 +3,9 @@
 // It also checks Vigil's publisher and a publisher with the guard, by the rules in check_publisher.go. In half of the
 // schedules, all these clients use TLS.
 //
-//	VIGIL_TEST=long go test -timeout 1h ./integration/randomfaults                 200 schedules
-//	VIGIL_TEST=long go test -v ./integration/randomfaults -seeds 17                one, with all events
-//	VIGIL_TEST=long go test -v ./integration/randomfaults -seeds 17 -faults 0,2    only its first and third fault
+//	VIGIL_TEST=long go test -tags slow -timeout 1h ./integration/randomfaults                 200 schedules
+//	VIGIL_TEST=long go test -tags slow -v ./integration/randomfaults -seeds 17                one, with all events
+//	VIGIL_TEST=long go test -tags slow -v ./integration/randomfaults -seeds 17 -faults 0,2    only its first and third fault
 //
 // A schedule has the load and two or three faults, one after the other. The seed fixes the schedule, but neither the timing
 // nor the servers that the clients choose. So repeat a failed seed with -count. The rules depend on real time, and need a

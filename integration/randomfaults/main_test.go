@@ -37,7 +37,7 @@ func TestRandomFaults(t *testing.T) {
 				report(t, p.kind, checkPublisher(h, p))
 			}
 			if t.Failed() {
-				t.Logf("repeat with: VIGIL_TEST=long go test ./integration/randomfaults -seeds %d -faults %s", seed, *faultsFlag)
+				t.Logf("repeat with: VIGIL_TEST=long go test -tags slow ./integration/randomfaults -seeds %d -faults %s", seed, *faultsFlag)
 			}
 		})
 	}

@@ -5,8 +5,6 @@ import (
 	"os"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -26,7 +24,7 @@ func run(m *testing.M) int {
 	status := m.Run()
 	names.stop()
 	if status == 0 {
-		if err := goleak.Find(); err != nil {
+		if err := testenv.FindLeaks(); err != nil {
 			fmt.Fprintln(os.Stderr, "FAIL:", err)
 			return 1
 		}

@@ -14,7 +14,7 @@ import (
 	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 const (
@@ -61,7 +61,7 @@ func measure(t *testing.T, s setting, link fault.Impairment) []value {
 // connection during a cut. By default, nats.go needs up to 2 minutes for that.
 func (r *trial) subscribe() {
 	var err error
-	r.subscriber, err = natsserver.Connect(r.servers[0].URL(), nats.IgnoreDiscoveredServers(), nats.MaxReconnects(-1),
+	r.subscriber, err = natsclient.Connect(r.servers[0].URL(), nats.IgnoreDiscoveredServers(), nats.MaxReconnects(-1),
 		nats.PingInterval(time.Second), nats.MaxPingsOutstanding(1000), nats.ErrorHandler(cluster.IgnoreError))
 	testenv.Must(r.t, err)
 	r.t.Cleanup(r.subscriber.Close)

@@ -12,7 +12,7 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // protection selects nats.go with or without the guard.
@@ -32,7 +32,7 @@ func (s *scene) connectNATS(url string, p protection) *nats.Conn {
 	if p == guarded {
 		options = append(options, guard.Option(guard.Config{}))
 	}
-	nc, err := natsserver.Connect(url, options...)
+	nc, err := natsclient.Connect(url, options...)
 	s.must(err)
 	s.t.Cleanup(func() {
 		if n := nc.Stats().Reconnects; n > 0 {

@@ -20,6 +20,7 @@ import (
 
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -87,7 +88,7 @@ func (s *scene) startServer(o server.Options) *server.Server {
 
 // connectDirectly returns a client that does not use a link.
 func (s *scene) connectDirectly(srv nats.InProcessConnProvider) *nats.Conn {
-	nc, err := natsserver.Connect("", nats.InProcessServer(srv))
+	nc, err := natsclient.Connect("", nats.InProcessServer(srv))
 	s.must(err)
 	s.t.Cleanup(nc.Close)
 	if s.onAnswer != nil {

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testenv.SideBySide(256) // the tests with sockets mostly wait for their links
-	os.Exit(testenv.Run(m))
+	os.Exit(testenv.Run(m, testenv.ObjectStoreLeak...))
 }
 
 // way sets up a receiver and a sender at the two ends of a scene's link, and sends the scene's messages.

@@ -3,5 +3,5 @@
 //
 // The commands use the default ports, so the test runs only in a network namespace of its own. It takes a minute.
 //
-//	VIGIL_TEST=all go test ./integration/tutorial -v
+//	go test -tags slow ./integration/tutorial -v
 package tutorial_test

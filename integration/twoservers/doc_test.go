@@ -5,7 +5,7 @@
 // another server. A feed publishes numbered messages at a server that does not fail.
 //
 //	go test ./integration/twoservers
-//	VIGIL_TEST=long go test -v -run 'CutRoute|Herd' ./integration/twoservers
+//	VIGIL_TEST=long go test -tags slow -v -run 'CutRoute|Herd' ./integration/twoservers
 //	go test -run '^$' -bench ReceiveCPU -benchtime 3x ./integration/twoservers
 package twoservers_test
 
@@ -24,5 +24,5 @@ func TestMain(m *testing.M) {
 	processes.Play()
 	testenv.Play(roles)
 	testenv.SideBySide(16)
-	os.Exit(testenv.Run(m))
+	os.Exit(testenv.Run(m, testenv.ObjectStoreLeak...))
 }

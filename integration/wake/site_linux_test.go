@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	}
 	os.Exit(fault.RunIsolated(func() int {
 		defer commands.Remove()
-		return testenv.Run(m)
+		return testenv.Run(m, testenv.ObjectStoreLeak...)
 	}))
 }
 

@@ -1,14 +1,13 @@
 package client
 
 import (
+	"os"
 	"testing"
-
-	"go.uber.org/goleak"
 
 	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {
 	testenv.SideBySide(16)
-	goleak.VerifyTestMain(m)
+	os.Exit(testenv.Run(m))
 }

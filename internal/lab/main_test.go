@@ -1,9 +1,12 @@
+//go:build slow
+
 package lab
 
 import (
+	"os"
 	"testing"
 
-	"go.uber.org/goleak"
+	"vigil/internal/testsupport/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }

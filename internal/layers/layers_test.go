@@ -1,3 +1,5 @@
+//go:build slow
+
 // Package layers tests the rules of ARCHITECTURE.md: which package may import which, and which files are pure.
 package layers
 

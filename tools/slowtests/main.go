@@ -1,4 +1,4 @@
-// Command slowtests lists the tests that do more with VIGIL_TEST=all, or as root, than in an ordinary user's quick run. So
+// Command slowtests lists the tests that do more with -tags slow, or as root, than in an ordinary user's quick run. So
 // CI need not run the others twice. Each line has a package and a test.
 //
 //	go run -C tools ./slowtests

@@ -19,7 +19,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -66,7 +66,7 @@ func TestFile(t *testing.T) {
 	refused := make(chan error, 16)
 	closed := make(chan string, 16)
 	join := func(user string) *nats.Conn {
-		nc, err := natsserver.Connect(b.URL(), nats.Name(user), nats.UserInfo(user, "secret"), nats.NoReconnect(),
+		nc, err := natsclient.Connect(b.URL(), nats.Name(user), nats.UserInfo(user, "secret"), nats.NoReconnect(),
 			nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err }),
 			nats.ClosedHandler(func(*nats.Conn) { closed <- user }))
 		if err != nil {
@@ -130,11 +130,11 @@ func TestLoginsOfAFileStay(t *testing.T) {
 	} {
 		for _, kit := range []brokertest.Config{{}, {Token: "wrong"}, {User: "ann", Password: "wrong"}} {
 			b := natstest.Start(t, natstest.Config{File: inDir(t, map[string]string{"nats.conf": conf}), Config: kit})
-			if nc, err := natsserver.Connect(b.URL(), nats.Token(kit.Token), nats.UserInfo(kit.User, kit.Password)); err == nil {
+			if nc, err := natsclient.Connect(b.URL(), nats.Token(kit.Token), nats.UserInfo(kit.User, kit.Password)); err == nil {
 				nc.Close()
 				t.Errorf("%s admits the login of %+v", conf, kit)
 			}
-			testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), login)).Close()
+			testenv.MustGet[*nats.Conn](t)(natsclient.Connect(b.URL(), login)).Close()
 		}
 	}
 }
@@ -166,7 +166,7 @@ include ../more.conf`
 	file := inDir(t, map[string]string{"nats.conf": conf, "logins/users.conf": users, "more.conf": "default_permissions {}"})
 	b := natstest.Start(t, natstest.Config{File: file})
 	refused := make(chan error, 1)
-	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), nats.UserInfo("ann", `a"b\c $d`),
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(b.URL(), nats.UserInfo("ann", `a"b\c $d`),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err })))
 	defer nc.Close()
 	if domain := natstest.Server(t, b).JetStreamConfig().Domain; nc.MaxPayload() != 2048 || domain != "shop" {
@@ -209,7 +209,7 @@ func TestResolverOfAFile(t *testing.T) {
 	} {
 		b := natstest.Start(t, natstest.Config{File: inDir(t, map[string]string{"nats.conf": conf})})
 		b.Restart(t)
-		testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL(), login)).Close()
+		testenv.MustGet[*nats.Conn](t)(natsclient.Connect(b.URL(), login)).Close()
 	}
 	if files, err := os.ReadDir(stored); len(files) != 1 || err != nil {
 		t.Errorf("the resolver's directory has %v, %v", files, err)
@@ -263,7 +263,7 @@ authorization { users: [{ user: "CN=admin" }] }
 `)
 	b := natstest.Start(t, natstest.Config{File: file})
 	for user, want := range map[string]error{"CN=admin": nil, "CN=other": nats.ErrAuthorization, "": nats.ErrAuthorization} {
-		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user, ""))
+		nc, err := natsclient.Connect(b.URL(), nats.UserInfo(user, ""))
 		if err == nil {
 			nc.Close()
 		}

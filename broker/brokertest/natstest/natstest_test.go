@@ -2,22 +2,22 @@ package natstest_test
 
 import (
 	"net"
+	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // nats-server works in virtual time, too.
 func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
@@ -42,7 +42,7 @@ func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
 func TestJetStreamSurvivesACrash(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t, natstest.Config{JetStream: true})
-	nc, err := natsserver.Connect(b.URL(), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1))
+	nc, err := natsclient.Connect(b.URL(), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestJetStreamSurvivesACrash(t *testing.T) {
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	brokers := natstest.StartCluster(t, 3)
-	nc, err := natsserver.Connect(brokers[0].URL(), nats.Name("app"), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.DontRandomize())
+	nc, err := natsclient.Connect(brokers[0].URL(), nats.Name("app"), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.DontRandomize())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func comesBack(t *testing.T, b *brokertest.Broker, got chan *nats.Msg) {
 func TestServerOptions(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t, natstest.Config{Server: func(o *server.Options) { o.MaxPayload = 100 }})
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,6 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"go.uber.org/goleak"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -28,7 +26,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	debug.SetGCPercent(800) // the heap is small, so collections would take much of the CPU time
-	goleak.VerifyTestMain(m)
+	os.Exit(testenv.Run(m))
 }
 
 // runWriter stores numbered messages until the process is killed. It prints the last sequences of

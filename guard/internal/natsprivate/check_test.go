@@ -1,17 +1,16 @@
 package natsprivate
 
 import (
+	"os"
 	"runtime"
 	"sync"
 	"testing"
-
-	"go.uber.org/goleak"
 
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 func TestCheckWrites(t *testing.T) {
 	if err := CheckWrites(); err != nil {
@@ -43,7 +42,7 @@ func TestVirtualTimeAfterTheCheck(t *testing.T) {
 		defer server.nc.Close()
 		testenv.Must(t, server.nc.Flush()) // leaves a virtual timer in nats.go's pool
 	})
-	goleak.VerifyNone(t)
+	testenv.Must(t, testenv.FindLeaks())
 }
 
 // emptyPools empties every sync.Pool, as the test kit does around a test in virtual time.

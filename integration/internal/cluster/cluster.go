@@ -19,6 +19,7 @@ import (
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 )
@@ -42,7 +43,7 @@ func Play() { testenv.Play(map[string]func([]string) error{serveCommand: serve})
 func Main(m *testing.M, parallel int) {
 	Play()
 	testenv.SideBySide(parallel)
-	os.Exit(fault.RunIsolated(func() int { return testenv.Run(m) }))
+	os.Exit(fault.RunIsolated(func() int { return testenv.Run(m, testenv.ObjectStoreLeak...) }))
 }
 
 // Config describes the servers.
@@ -208,7 +209,7 @@ func (c Cluster) AwaitRoutes() {
 func (c Cluster) AwaitAnnounced(options ...nats.Option) {
 	for _, s := range c {
 		testenv.Eventually(s.t, "the servers that "+s.URL()+" announces", func() bool {
-			nc, err := natsserver.Connect(s.URL(), options...)
+			nc, err := natsclient.Connect(s.URL(), options...)
 			if err != nil {
 				return false
 			}
@@ -264,7 +265,7 @@ func (s *Server) echoSubject() string { return "echo." + s.Addr() }
 
 func (s *Server) connectLocal() {
 	var err error
-	s.Local, err = natsserver.Connect(s.URL(), nats.SetCustomDialer(unixDialer(s.dir+localSocket)), nats.MaxReconnects(-1),
+	s.Local, err = natsclient.Connect(s.URL(), nats.SetCustomDialer(unixDialer(s.dir+localSocket)), nats.MaxReconnects(-1),
 		nats.ReconnectWait(50*time.Millisecond), nats.ReconnectBufSize(-1), nats.ErrorHandler(IgnoreError))
 	testenv.Must(s.t, err)
 	s.t.Cleanup(s.Local.Close)

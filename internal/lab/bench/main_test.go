@@ -1,3 +1,5 @@
+//go:build slow
+
 package bench
 
 import (
@@ -5,8 +7,6 @@ import (
 	"strconv"
 	"testing"
 	"time"
-
-	"go.uber.org/goleak"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/bench/client"
@@ -50,7 +50,7 @@ func TestMain(m *testing.M) {
 		RelayCommand: func(args []string) error { return ServeRelay(args[0], os.Stdout) },
 	})
 	testenv.SideBySide(4)
-	goleak.VerifyTestMain(m)
+	os.Exit(testenv.Run(m))
 }
 
 // contender returns this program as a broker.

@@ -16,6 +16,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
@@ -147,7 +148,7 @@ func TestHintForAClientThatWantsTLS(t *testing.T) {
 	t.Parallel()
 	p := start(t, Config{Servers: startFake(t, plainInfo, nil).url})
 	for range 3 {
-		if _, err := natsserver.Connect(p.url, nats.Secure(new(tls.Config))); !errors.Is(err, nats.ErrSecureConnWanted) {
+		if _, err := natsclient.Connect(p.url, nats.Secure(new(tls.Config))); !errors.Is(err, nats.ErrSecureConnWanted) {
 			t.Fatal(err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -52,7 +53,7 @@ func TestLoginsPassThrough(t *testing.T) {
 			c.server.AuthTimeout = 60
 			p := start(t, Config{Servers: "nats://u:secret3@" + natsserver.Start(t, *c.server).Addr().String()})
 			wantEcho(t, connect(t, p.url, c.right))
-			if _, err := natsserver.Connect(p.url, c.wrong); !errors.Is(err, nats.ErrAuthorization) {
+			if _, err := natsclient.Connect(p.url, c.wrong); !errors.Is(err, nats.ErrAuthorization) {
 				t.Errorf("wrong login: %v", err)
 			}
 			p.awaitLog(t, "failed: server error: 'Authorization Violation'")

@@ -26,7 +26,7 @@ import (
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/rawconn"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -178,7 +178,7 @@ func urlsOf(servers ...*brokertest.Broker) string {
 func connect(t *testing.T, url string, options ...nats.Option) *nats.Conn {
 	t.Helper()
 	usual := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond), nats.ReconnectJitter(0, 0), nats.Name("orders")}
-	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(url, slices.Concat(usual, options)...))
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(url, slices.Concat(usual, options)...))
 	t.Cleanup(nc.Close)
 	return nc
 }

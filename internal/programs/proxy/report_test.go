@@ -19,6 +19,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
@@ -78,7 +79,7 @@ func TestRefusedLoginIsNotReady(t *testing.T) {
 	t.Parallel()
 	p := start(t, Config{Servers: natsserver.Start(t, natsd.Options{Username: "shop", Password: "secret"}).ClientURL()})
 	testenv.Eventually(t, "a refused login", func() bool { // on a busy machine, the server's timeout may come first
-		_, err := natsserver.Connect(p.url)
+		_, err := natsclient.Connect(p.url)
 		return errors.Is(err, nats.ErrAuthorization)
 	})
 	p.awaitReady(t, http.StatusServiceUnavailable, "Authorization Violation")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 )
@@ -24,23 +25,33 @@ func Play(commands map[string]func(args []string) error) {
 
 // Run runs the tests of a package and returns the exit status for os.Exit. It is 1 if a test has failed, or
 // if goroutines still run after the tests.
-func Run(m *testing.M) int {
-	status := m.Run()
-	if err := FindLeaks(); err != nil && status == 0 {
+func Run(m *testing.M, ignore ...goleak.Option) int {
+	if status := m.Run(); status != 0 {
+		return status
+	}
+	if err := FindLeaks(ignore...); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	return status
+	return 0
 }
 
-// FindLeaks returns an error if other goroutines still run.
-//
-// It ignores one goroutine of nats.go. ObjectStore.Put starts it, and sets its channel to nil before it returns. If the
-// goroutine has not begun by then, it never ends.
-func FindLeaks() error {
-	return goleak.Find(
-		// A stack trace escapes the dot in the last element of a path.
-		goleak.IgnoreTopFunction("github.com/nats-io/nats%2ego.(*js).resetPendingAcksOnReconnect"),
-		goleak.IgnoreTopFunction("github.com/nats-io/nats.go/jetstream.(*jetStream).resetPendingAcksOnReconnect"),
-	)
+// FindLeaks returns an error if other goroutines still run after Patience. goleak itself polls for only 0.4 s, and a
+// cancelled goroutine can need longer on a busy machine.
+func FindLeaks(ignore ...goleak.Option) error {
+	deadline := time.Now().Add(Patience)
+	for {
+		err := goleak.Find(ignore...)
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
+// ObjectStoreLeak ignores one goroutine of nats.go. ObjectStore.Put starts it, and sets its channel to nil before it
+// returns. If the goroutine has not begun by then, it never ends.
+var ObjectStoreLeak = []goleak.Option{
+	// A stack trace escapes the dot in the last element of a path.
+	goleak.IgnoreTopFunction("github.com/nats-io/nats%2ego.(*js).resetPendingAcksOnReconnect"),
+	goleak.IgnoreTopFunction("github.com/nats-io/nats.go/jetstream.(*jetStream).resetPendingAcksOnReconnect"),
 }

@@ -16,16 +16,16 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testbroker/embedded"
 	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 var update = flag.Bool("update", false, "write openapi.json")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // object is a JSON object.
 type object = map[string]any

@@ -16,6 +16,7 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -133,7 +134,7 @@ func TestDoctorRefusedJSZ(t *testing.T) {
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{jetstream.New(jetstream.Config{})}})
 	testenv.Must(t, err)
 	t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	large := strings.Repeat("<", 120_000) // each needs 6 bytes in /jsz
@@ -179,7 +180,7 @@ func TestDoctorBrokerWithoutJetStream(t *testing.T) {
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
 	testenv.Must(t, err)
 	t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
-	nc, err := natsserver.Connect(b.URL())
+	nc, err := natsclient.Connect(b.URL())
 	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	subscribe(t, nc, "jobs.a", "$JS.>")

@@ -18,6 +18,7 @@ import (
 
 	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -66,7 +67,7 @@ func startPairWithCable(t *testing.T, inFirst string) (n1, n2 *server.Server, ro
 func login(t *testing.T, s *server.Server, user string, options ...nats.Option) *nats.Conn {
 	t.Helper()
 	ignore := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
-	nc, err := natsserver.Connect(s.ClientURL(), append([]nats.Option{nats.UserInfo(user, "p"), ignore}, options...)...)
+	nc, err := natsclient.Connect(s.ClientURL(), append([]nats.Option{nats.UserInfo(user, "p"), ignore}, options...)...)
 	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	return nc

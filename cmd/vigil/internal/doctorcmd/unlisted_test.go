@@ -13,6 +13,7 @@ import (
 	"vigil/broker"
 	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -120,7 +121,7 @@ func TestDoctorLeafOfBrokers(t *testing.T) {
 		cfg.Host, cfg.Port = "127.0.0.1", broker.RandomPort
 		b := testenv.MustGet[*broker.Broker](t)(broker.Start(cfg))
 		t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
-		nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(b.URL()))
+		nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(b.URL()))
 		t.Cleanup(nc.Close)
 		return b, nc
 	}

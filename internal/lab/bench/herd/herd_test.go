@@ -1,15 +1,17 @@
+//go:build slow
+
 package herd
 
 import (
+	"os"
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"vigil/internal/lab/bench/worker"
+	"vigil/internal/testsupport/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // A client counts once, from the first time that it is back. Half is the time at which half of all clients were back.
 func TestReport(t *testing.T) {

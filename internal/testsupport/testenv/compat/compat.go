@@ -26,7 +26,7 @@ import (
 	"testing"
 )
 
-//go:generate env VIGIL_TEST=all go test -count=1 -run ^TestBaseline . ../../../../cmd/vigil ../../../../cmd/vigil-lab -update
+//go:generate go test -tags slow -count=1 -run ^TestBaseline . ../../../../cmd/vigil ../../../../cmd/vigil-lab -update
 
 var update = flag.Bool("update", false, "add new entries to the lists")
 

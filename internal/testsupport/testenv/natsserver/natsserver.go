@@ -1,4 +1,4 @@
-// Package natsserver starts nats-server, and connects nats.go, for tests that compare Vigil with them.
+// Package natsserver starts nats-server for tests that compare Vigil with it.
 package natsserver
 
 import (
@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testsupport/testenv"
 )
@@ -107,9 +106,4 @@ func Need(t testing.TB, version, feature string) {
 func Stop(s *server.Server) {
 	s.Shutdown()
 	s.WaitForShutdown()
-}
-
-// Connect is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func Connect(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }
