@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
@@ -19,39 +20,39 @@ func TestNATSClient(t *testing.T) {
 	t.Parallel()
 	t.Run("crash", func(t *testing.T) {
 		t.Parallel()
-		h := newHost(t, fault.PacketsDropped, lab.Vigil)
+		h := rig.NewHost(t, fault.PacketsDropped, lab.Vigil)
 		testNATSClient(t, h,
-			func() { h.vanish(t) }, func() { h.comeBack(t) },
+			func() { h.Vanish(t) }, func() { h.ComeBack(t) },
 			func(err error) bool { return errors.Is(err, nats.ErrStaleConnection) })
 	})
 	t.Run("kill", func(t *testing.T) {
 		t.Parallel()
-		h := newHost(t, onLoopback, lab.Vigil)
+		h := rig.NewHost(t, rig.OnLoopback, lab.Vigil)
 		testNATSClient(t, h,
-			h.kill, func() { h.start(t) },
+			h.Kill, func() { h.Start(t) },
 			func(err error) bool { return err != nil && !errors.Is(err, nats.ErrStaleConnection) })
 	})
 }
 
-func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error) bool) {
+func testNATSClient(t *testing.T, h *rig.Host, end, back func(), expected func(error) bool) {
 	lost, again := make(chan error, 16), make(chan struct{}, 16)
-	nc, err := nats.Connect(h.url(),
+	nc, err := nats.Connect(h.URL(),
 		nats.PingInterval(200*time.Millisecond), nats.MaxPingsOutstanding(25), // 5 s: longer than the pauses of a busy machine
-		nats.Timeout(patience),
+		nats.Timeout(testenv.Patience),
 		nats.ReconnectWait(50*time.Millisecond), nats.MaxReconnects(-1),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { lost <- err }),
 		nats.ReconnectHandler(func(*nats.Conn) { again <- struct{}{} }))
 	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
-	got := &numbers{times: make(map[int]int)}
+	got := new(rig.Numbers)
 	for pattern, queue := range map[string]string{"numbers": "", "other.*": "group"} {
-		_, err = nc.QueueSubscribe(pattern, queue, func(m *nats.Msg) { got.add(m.Data) })
+		_, err = nc.QueueSubscribe(pattern, queue, func(m *nats.Msg) { got.Add(m.Data) })
 		testenv.Must(t, err)
 	}
-	testenv.Must(t, nc.FlushTimeout(patience))
-	f := startFeed(t, h, publisher.Config{}, "numbers", 1, 0)
+	testenv.Must(t, nc.FlushTimeout(testenv.Patience))
+	f := rig.StartFeed(t, h, publisher.Config{}, "numbers", 1, 0)
 	// Long enough for several of its PINGs, which the broker must answer.
-	got.await(t, 500)
+	got.Await(t, 500)
 	if len(lost) > 0 {
 		t.Fatalf("lost a healthy connection: %v", <-lost)
 	}
@@ -60,15 +61,12 @@ func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error
 	if err := testenv.Await(t, "nats.go reports the loss", lost); !expected(err) {
 		t.Errorf("nats.go lost its connection with %v", err)
 	}
-	f.events.await(t, 0, publisher.EventLost)
+	f.Events.Await(t, 0, publisher.EventLost)
 	back()
 	testenv.Await(t, "nats.go reconnects", again)
-	f.events.await(t, 0, publisher.EventResumed)
-	got.await(t, f.next()+100)
-	got.await(t, f.finish(t)-1)
+	f.Events.Await(t, 0, publisher.EventResumed)
+	got.Await(t, f.Next()+100)
+	got.Await(t, f.Finish(t)-1)
 	testenv.Must(t, nc.Publish("other.one", []byte("1000000")))
-	got.await(t, 1000000)
+	got.Await(t, 1000000)
 }
-
-// isUnsupported reports whether err means that this platform does not support a fault.
-func isUnsupported(err error) bool { return errors.Is(err, errors.ErrUnsupported) }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
@@ -21,48 +22,48 @@ func TestCrashMissesNothing(t *testing.T) {
 	t.Parallel()
 	t.Run("plain", func(t *testing.T) {
 		t.Parallel()
-		each(t, bothModes, func(t *testing.T, mode fault.Mode, broker string) {
-			testCrashMissesNothing(t, newHost(t, mode, broker), nil)
+		rig.Each(t, rig.BothModes, func(t *testing.T, mode fault.Mode, broker string) {
+			testCrashMissesNothing(t, rig.NewHost(t, mode, broker), nil)
 		})
 	})
 	t.Run("TLS", func(t *testing.T) {
 		t.Parallel()
-		each(t, bothModes, func(t *testing.T, mode fault.Mode, broker string) {
-			h, trust := newSecuredHost(t, mode, broker)
+		rig.Each(t, rig.BothModes, func(t *testing.T, mode fault.Mode, broker string) {
+			h, trust := rig.NewSecuredHost(t, mode, broker)
 			testCrashMissesNothing(t, h, trust)
 		})
 	})
 }
 
-func testCrashMissesNothing(t *testing.T, h *host, trust *tls.Config) {
+func testCrashMissesNothing(t *testing.T, h *rig.Host, trust *tls.Config) {
 	// The clients return in random order. So a publisher that did not wait would be the last only once in six runs.
-	listeners := make([]*listener, 5)
-	received := make([]*numbers, len(listeners))
+	listeners := make([]*rig.Listener, 5)
+	received := make([]*rig.Numbers, len(listeners))
 	for i := range listeners {
-		listeners[i] = listen(t, h, subscriber.Config{TLS: trust})
-		received[i] = listeners[i].collectWith(t, "numbers", subscriber.DropRepeats(1<<20, patience))
+		listeners[i] = rig.Listen(t, h, subscriber.Config{TLS: trust})
+		received[i] = listeners[i].CollectWith(t, "numbers", subscriber.DropRepeats(1<<20, testenv.Patience))
 	}
-	f := startFeed(t, h, publisher.Config{TLS: trust, Confirmed: true}, "numbers", 1, 0)
+	f := rig.StartFeed(t, h, publisher.Config{TLS: trust, Confirmed: true}, "numbers", 1, 0)
 	for _, got := range received {
-		got.await(t, 100)
+		got.Await(t, 100)
 	}
 
-	h.vanish(t)
-	lastPong := f.events.await(t, 0, publisher.EventLost).Loss.Evidence.LastHeard
+	h.Vanish(t)
+	lastPong := f.Events.Await(t, 0, publisher.EventLost).Loss.Evidence.LastHeard
 	time.Sleep(time.Until(lastPong.Add(5 * time.Second))) // the length of the fault
-	h.comeBack(t)
-	sendsAt := f.events.awaitDeaf(t, 0).At.Add(documentedWait)
+	h.ComeBack(t)
+	sendsAt := f.Events.AwaitDeaf(t, 0).At.Add(documentedWait)
 	for _, got := range received {
-		got.await(t, f.next())
+		got.Await(t, f.Next())
 	}
-	total := f.finish(t)
+	total := f.Finish(t)
 
 	for i, got := range received {
-		got.await(t, total-1)
-		checkOrder(t, "a subscriber", got)
-		checkMissed(t, "a subscriber", got, f, listeners[i])
+		got.Await(t, total-1)
+		rig.CheckOrder(t, "a subscriber", got)
+		rig.CheckMissed(t, "a subscriber", got, f, listeners[i])
 		// A busy machine can delay a login for longer than the publisher waits. Package client checks the times exactly.
-		if late := listeners[i].events.awaitDeaf(t, 0).At.Sub(sendsAt); late > 0 && !testenv.Long() {
+		if late := listeners[i].Events.AwaitDeaf(t, 0).At.Sub(sendsAt); late > 0 && !testenv.Long() {
 			t.Logf("subscriber %d has returned %v after the publisher's wait", i, late)
 			continue
 		}
@@ -71,15 +72,15 @@ func testCrashMissesNothing(t *testing.T, h *host, trust *tls.Config) {
 }
 
 // checkMissedOnlyBefore checks that each number of the feed has arrived, unless it was published before the given time.
-func checkMissedOnlyBefore(t *testing.T, limit time.Time, got *numbers, f *feed) {
+func checkMissedOnlyBefore(t *testing.T, limit time.Time, got *rig.Numbers, f *rig.Feed) {
 	t.Helper()
-	list := got.list(t)
-	for n, publishedAt := range f.at {
+	list := got.List(t)
+	for n, publishedAt := range f.At {
 		_, hasArrived := slices.BinarySearch(list, n)
 		if !hasArrived && publishedAt.After(limit) {
-			t.Errorf("number %d is missing, although the old broker cannot have confirmed it:\n%s", n, &f.events)
+			t.Errorf("number %d is missing, although the old broker cannot have confirmed it:\n%s", n, &f.Events)
 			return
 		}
 	}
-	t.Logf("%d of %d numbers have arrived", len(list), len(f.at))
+	t.Logf("%d of %d numbers have arrived", len(list), len(f.At))
 }

@@ -1,3 +1,5 @@
+//go:build slow
+
 // Package otherclients_test tests Vigil's broker with clients that were made for nats-server: nats.go with its
 // micro-services, and the official JavaScript client. Each test also runs with nats-server, which shows that the test
 // expects the right behaviour.

@@ -1,3 +1,5 @@
+//go:build slow
+
 package otherclients_test
 
 import (
@@ -84,7 +86,6 @@ type jsLine struct {
 
 // All core features of the official JavaScript client work with the broker. After a kill, the client reconnects.
 func TestJavaScript(t *testing.T) {
-	testenv.NeedAll(t)
 	dir := needModules(t)
 	each(t, func(t *testing.T, b *process) {
 		ctx, cancel := context.WithTimeout(t.Context(), programTimeout)

@@ -1,3 +1,5 @@
+//go:build slow
+
 package otherclients_test
 
 import (
@@ -19,7 +21,6 @@ import (
 // with settings that detect a silent broker soon.
 func TestJavaScriptReconnects(t *testing.T) {
 	t.Parallel()
-	testenv.NeedAll(t)
 	dir := needModules(t)
 	for name, c := range map[string]brokertest.Client{
 		"defaults": {Start: jsClient(dir, `{}`)},
@@ -73,7 +74,6 @@ func jsClient(dir, options string) func(t testing.TB, url, subject string, got f
 // A test that is written in JavaScript makes faults with vigil test-broker.
 func TestJavaScriptTest(t *testing.T) {
 	t.Parallel()
-	testenv.NeedAll(t)
 	dir := needModules(t)
 	vigil := commands.Path(t, "vigil")
 	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)

@@ -1,3 +1,5 @@
+//go:build slow
+
 package serversettings_test
 
 import (

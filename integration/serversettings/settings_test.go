@@ -1,3 +1,5 @@
+//go:build slow
+
 // Package serversettings_test measures two settings that end a dead server's share of a queue group, and their prices.
 // It uses only nats-server and nats.go, and prints the measurements for docs/performance.md.
 //

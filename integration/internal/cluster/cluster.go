@@ -20,7 +20,6 @@ import (
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 )
 

@@ -1,0 +1,158 @@
+//go:build slow
+
+package tutorial_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"vigil/internal/lab/fault"
+	"vigil/internal/testsupport/testenv"
+)
+
+func TestMain(m *testing.M) {
+	// The namespace has no network, so the modules for the tutorial's commands must be downloaded before.
+	if out, err := exec.Command("go", "list", "-deps", "-test", "vigil/cmd/vigil", "vigil/broker/brokertest", "vigil/publisher", "vigil/subscriber").CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "go list: %v\n%s", err, out)
+		os.Exit(1)
+	}
+	os.Exit(fault.RunIsolated(m.Run))
+}
+
+// reader follows the tutorial.
+type reader struct {
+	t                *testing.T
+	page             *page
+	broker, sub, pub *terminal // terminals 1, 2 and 3
+}
+
+func TestTutorial(t *testing.T) {
+	testenv.NeedHosts(t, fault.IsolationError())
+	env := environment(t)
+	r := &reader{
+		t:      t,
+		page:   readPage(t, "docs/tutorial.md"),
+		broker: openTerminal(t, "terminal 1", env),
+		sub:    openTerminal(t, "terminal 2", env),
+		pub:    openTerminal(t, "terminal 3", env),
+	}
+	r.broker.run(r.page.next("sh")[0])
+	r.killTheBroker()
+	r.freezeTheSubscriber()
+	r.crashWithoutFIN()
+	r.crashWithoutLoss()
+	r.runAsTest()
+	if len(r.page.blocks) > 0 {
+		t.Errorf("the test has not tried: %q", r.page.blocks)
+	}
+}
+
+// environment returns the variables of a user without NATS settings, whose go command installs into a new directory.
+func environment(t *testing.T) []string {
+	bin := t.TempDir()
+	goEnv := testenv.MustGet[[]byte](t)(exec.Command("go", "env", "GOENV").Output())
+	env := slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "NATS_") })
+	return slices.Clip(append(env, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"), "XDG_CONFIG_HOME="+bin,
+		"GOENV="+strings.TrimSpace(string(goEnv)), "GOPROXY=off", "GOSUMDB=off"))
+}
+
+// start types each command into the terminal that its comment names, and waits until the program is ready.
+func (r *reader) start(commands []string) {
+	r.t.Helper()
+	terminals := map[string]*terminal{"1": r.broker, "2": r.sub, "3": r.pub}
+	for _, command := range commands {
+		_, name, _ := strings.Cut(command, "# terminal ")
+		terminals[name].press(command + enter)
+		terminals[name].await("nats://127.0.0.1:4222")
+	}
+}
+
+func (r *reader) killTheBroker() {
+	r.start(r.page.next("sh"))
+	r.sub.await("[orders.new] order 1", "[orders.new] order 2")
+	restart := r.page.next("sh")
+	output := r.page.next("text")
+	r.sub.await(output[0])
+	r.start(restart)
+	r.sub.await(output[1:]...)
+}
+
+func (r *reader) freezeTheSubscriber() {
+	r.sub.press(ctrlZ)
+	r.sub.awaitPrompt()
+	doctor := r.page.next("sh")[0]
+	finding := r.page.next("text")[0]
+	testenv.Eventually(r.t, finding, func() bool { return like(finding).MatchString(r.sub.run("sleep 1; " + doctor)) })
+	r.broker.await(r.page.next("text")...)
+	r.sub.press(r.page.next("sh")[0] + enter)
+	r.sub.await(r.page.next("text")...)
+	r.pub.interrupt()
+	r.sub.interrupt()
+	r.broker.interrupt()
+}
+
+func (r *reader) crashWithoutFIN() {
+	commands := r.page.next("sh")
+	output := r.page.next("text")
+	readme := readPage(r.t, "README.md")
+	readme.next("sh")
+	if !slices.Equal(readme.next("sh"), commands) || !slices.Equal(readme.next("text"), output) {
+		r.t.Error("the README's crash differs from the tutorial's")
+	}
+	r.start(commands)
+	r.crashByHand(output)
+	r.pub.await("unconfirmed")
+	r.pub.interrupt()
+	r.sub.interrupt()
+}
+
+var order = regexp.MustCompile(`\[orders\.new\] order (\d+)\n`)
+
+func (r *reader) crashWithoutLoss() {
+	from := r.sub.position
+	r.start(r.page.next("sh"))
+	r.crashByHand(r.page.next("text"))
+	r.sub.await("[orders.new] order 5", "[orders.new] order 6")
+	for i, found := range order.FindAllStringSubmatch(r.sub.text()[from:], -1) {
+		if found[1] != strconv.Itoa(i+1) {
+			r.t.Fatalf("order %s has arrived in the place of %d", found[1], i+1)
+		}
+	}
+	r.pub.interrupt()
+	r.sub.interrupt()
+	r.broker.interrupt()
+}
+
+// crashByHand presses Enter twice. output has an order, the lines lost and resumed, and another order.
+func (r *reader) crashByHand(output []string) {
+	r.sub.await(output[0], output[0], output[0])
+	r.broker.press(enter)
+	r.sub.await(output[1])
+	r.pub.await("lost:")
+	r.broker.press(enter)
+	r.sub.await(output[2:]...)
+}
+
+func (r *reader) runAsTest() {
+	dir := r.t.TempDir()
+	source := strings.Join(r.page.next("go"), "\n") + "\n"
+	testenv.Must(r.t, os.WriteFile(filepath.Join(dir, "orders_test.go"), []byte(source), 0o600))
+	clone := testenv.MustGet[string](r.t)(filepath.Abs(root))
+	r.broker.run("cd '" + dir + "'")
+	var output string
+	for _, command := range r.page.next("sh") {
+		output = r.broker.run(strings.ReplaceAll(command, "PATH/TO/CLONE", "'"+clone+"'"))
+	}
+	for _, line := range r.page.next("text") {
+		if !like(line).MatchString(output) {
+			r.t.Errorf("go test has not printed %q", line)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+//go:build slow
+
+package slowlinks
+
+import (
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/broker"
+	"vigil/internal/programs/move"
+	"vigil/publisher"
+)
+
+// storeAtLeaf starts a hub and a leaf node, and stores the messages in a stream of the leaf node.
+func (s *scene) storeAtLeaf(start leafNode) (near *nats.Conn) {
+	near = start(s, s.hub())
+	s.origin = near
+	s.createStream(near, jetstream.StreamConfig{Subjects: []string{subject}})
+	s.awaitDomain(s.far, "edge")
+	js := s.jetStream(near)
+	s.sendInOrder(func(data []byte) error {
+		_, err := js.Publish(s.ctx, subject, data)
+		return err
+	})
+	return near
+}
+
+func mirrorAtHub(s *scene) {
+	s.storeAtLeaf(natsLeaf)
+	s.createStream(s.far, jetstream.StreamConfig{Mirror: &jetstream.StreamSource{Name: stream, Domain: "edge"}})
+	s.readStreamAt(s.far)
+}
+
+func moveToHub(s *scene) {
+	s.must(s.move(s.storeAtLeaf(vigilLeaf)))
+	s.readStreamAt(s.far)
+}
+
+// move is vigil move. Its timeout is shorter than the time of a large message on the narrow link.
+func (s *scene) move(near *nats.Conn) error {
+	return move.Run(s.ctx, move.Options{
+		Broker:   s.connectPublisher(serverURL(near), publisher.Config{}),
+		Cluster:  s.connectPublisher(serverURL(s.far), publisher.Config{}),
+		Replicas: 1, Timeout: 3 * time.Second, MaxPause: 5 * time.Second, AckWait: 5 * time.Second,
+		Print: func(_, line string) { s.t.Log(line) },
+	}, []string{stream})
+}
+
+// serverURL returns the address at which the server of an in-process client listens.
+func serverURL(nc *nats.Conn) string {
+	if srv, ok := nc.Opts.InProcessServer.(*server.Server); ok {
+		return srv.ClientURL()
+	}
+	return nc.Opts.InProcessServer.(*broker.Broker).URL()
+}

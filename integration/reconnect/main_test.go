@@ -1,0 +1,12 @@
+//go:build slow
+
+// Package reconnect_test tests that all clients reconnect after a fault.
+package reconnect_test
+
+import (
+	"testing"
+
+	"vigil/integration/internal/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m) }

@@ -1,0 +1,268 @@
+//go:build slow
+
+package scenarios_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"vigil/auth"
+	"vigil/broker/brokertest"
+	"vigil/broker/brokertest/natstest"
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/lab/fault"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// listenerEnv makes this binary a subscriber that connects to this URL, in its own process, which can be stopped.
+const (
+	listenerEnv      = "VIGIL_FIELD_LISTENER"
+	listenerCAEnv    = "VIGIL_FIELD_CA"    // file with the broker's CA, for TLS
+	listenerBlindEnv = "VIGIL_FIELD_BLIND" // if set, the client has no TCP data of the connection
+)
+
+// listenerLine is a line of the subscriber's standard error: a message or an event.
+type listenerLine struct {
+	Got    int       // number of a message, from 1
+	From   time.Time // start of the deaf window
+	To     time.Time // end of the deaf window
+	Kind   string
+	Reason string
+}
+
+// beListener runs the process of the subscriber.
+func beListener(url string) int {
+	fault.ExitWithParent()
+	out := json.NewEncoder(os.Stderr)
+	var mu sync.Mutex
+	tell := func(l listenerLine) {
+		mu.Lock()
+		defer mu.Unlock()
+		_ = out.Encode(l)
+	}
+	cfg := subscriber.Config{OnEvent: func(e subscriber.Event) {
+		tell(listenerLine{Kind: e.Kind.String(), Reason: e.String(), From: e.DeafFrom, To: e.DeafTo})
+	}}
+	if os.Getenv(listenerBlindEnv) != "" {
+		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			return struct{ net.Conn }{c}, err
+		}
+	}
+	var err error
+	if ca := os.Getenv(listenerCAEnv); ca != "" {
+		cfg.TLS, err = auth.TLS(auth.TLSFiles{CAs: []string{ca}})
+	}
+	var s *subscriber.Subscriber
+	if err == nil {
+		s, err = subscriber.Connect(context.Background(), url, cfg)
+	}
+	if err == nil {
+		_, err = s.SubscribeFunc("n", func(m *subscriber.Msg) {
+			var n int
+			_, _ = fmt.Sscan(string(m.Data), &n)
+			tell(listenerLine{Got: n})
+		})
+	}
+	if err == nil {
+		err = s.Flush(context.Background())
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	fmt.Println("subscribed")
+	<-s.Done()
+	return 0
+}
+
+// listenerOutput collects the lines of the subscriber.
+type listenerOutput struct {
+	mu   sync.Mutex
+	rest []byte
+	all  []listenerLine
+}
+
+// Write implements io.Writer.
+func (w *listenerOutput) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.rest = append(w.rest, p...)
+	for {
+		text, rest, whole := bytes.Cut(w.rest, []byte("\n"))
+		if !whole {
+			return len(p), nil
+		}
+		var l listenerLine
+		if json.Unmarshal(text, &l) == nil {
+			w.all = append(w.all, l)
+		}
+		w.rest = rest
+	}
+}
+
+func (w *listenerOutput) lines() []listenerLine {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.all)
+}
+
+func (w *listenerOutput) events() string {
+	var b strings.Builder
+	for _, l := range w.lines() {
+		if l.Got == 0 {
+			fmt.Fprintf(&b, "\t%s\n", l.Reason)
+		}
+	}
+	return b.String()
+}
+
+// publishTimes are the times between which the broker received a message.
+type publishTimes struct{ from, to time.Time }
+
+// The process of a client is stopped for some seconds, as on a suspended laptop. Whatever happens to the connection
+// meanwhile, all missed messages are within the deaf windows that the client reports.
+func TestClientIsStopped(t *testing.T) {
+	t.Parallel()
+	meanwhile := map[string]func(t *testing.T, b *brokertest.Broker){
+		"the broker stays":               func(*testing.T, *brokertest.Broker) {},
+		"the broker ends the connection": func(t *testing.T, b *brokertest.Broker) { b.Client("").Kill(t) },
+		"the broker resets it":           func(t *testing.T, b *brokertest.Broker) { b.Client("").Reset(t) },
+		"the connection falls silent":    func(t *testing.T, b *brokertest.Broker) { b.Client("").Crash(t) },
+	}
+	for what, do := range meanwhile {
+		for kind, start := range map[string]func(t *testing.T) (b *brokertest.Broker, env string){
+			"vigil":       func(t *testing.T) (*brokertest.Broker, string) { return brokertest.Start(t), "" },
+			"nats-server": func(t *testing.T) (*brokertest.Broker, string) { return natstest.Start(t), "" },
+			"TLS": func(t *testing.T) (*brokertest.Broker, string) {
+				b := brokertest.Start(t, brokertest.Config{TLS: true})
+				ca := filepath.Join(t.TempDir(), "ca.pem")
+				testenv.Must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: b.CA().Raw}), 0o600))
+				return b, listenerCAEnv + "=" + ca
+			},
+			"large": func(t *testing.T) (*brokertest.Broker, string) { return brokertest.Start(t), "" },
+			"blind": func(t *testing.T) (*brokertest.Broker, string) { return brokertest.Start(t), listenerBlindEnv + "=yes" },
+		} {
+			t.Run(what+", "+kind, func(t *testing.T) {
+				t.Parallel()
+				b, env := start(t)
+				out := new(listenerOutput)
+				p, err := fault.StartProcess(withTimeout(t), fault.Command{Env: []string{listenerEnv + "=" + b.URL(), env}, Stderr: out})
+				testenv.Must(t, err)
+				t.Cleanup(p.Kill)
+				pad := ""
+				if kind == "large" {
+					pad = strings.Repeat(" ", 30_000) // the client's buffers are soon full
+				}
+				numbers := []publishTimes{{}} // from 1
+				publish := func(d time.Duration) {
+					tick := time.NewTicker(10 * time.Millisecond)
+					defer tick.Stop()
+					for began := time.Now(); time.Since(began) < d; <-tick.C {
+						from := time.Now()
+						b.Publish(t, "n", fmt.Append(nil, len(numbers), pad))
+						numbers = append(numbers, publishTimes{from, time.Now()})
+					}
+				}
+				publish(500 * time.Millisecond)
+				testenv.Must(t, p.Freeze())
+				publish(time.Second)
+				do(t, b)
+				publish(3 * time.Second)
+				testenv.Must(t, p.Thaw())
+				thawed := len(numbers)
+				heard := func() bool { // there may be a second deaf window
+					publish(time.Second)
+					return slices.ContainsFunc(out.lines(), func(l listenerLine) bool { return l.Got > thawed+50 })
+				}
+				for over := time.Now().Add(patience); !heard(); {
+					if time.Now().After(over) {
+						t.Fatalf("deaf:\n%s", out.events())
+					}
+				}
+				checkDeaf(t, numbers, out, runtime.GOOS == "linux" && kind != "blind" && kind != "large")
+			})
+		}
+	}
+}
+
+// checkDeaf compares the missed messages with the deaf windows, up to the last message received. With exact, messages
+// within a window must not have been received. A window begins with the last answered PING, which was sent up to the
+// heartbeat's bound before the last message.
+func checkDeaf(t *testing.T, numbers []publishTimes, out *listenerOutput, exact bool) {
+	t.Helper()
+	got := make(map[int]bool)
+	last := 0
+	var windows []listenerLine
+	for _, l := range out.lines() {
+		if l.Got > 0 {
+			got[l.Got], last = true, max(last, l.Got)
+		}
+		if l.Kind == connection.EventResumed.String() {
+			windows = append(windows, l)
+		}
+	}
+	// A message needs some time from the broker to the client's kernel.
+	const way = 100 * time.Millisecond
+	early := heartbeat.Default().Bound() + way
+	outside, within, missed := 0, 0, 0
+	for n := 1; n <= last; n++ {
+		m := numbers[n]
+		touched := slices.ContainsFunc(windows, func(w listenerLine) bool { return m.to.Add(way).After(w.From) && m.from.Before(w.To) })
+		inside := slices.ContainsFunc(windows, func(w listenerLine) bool { return m.from.After(w.From.Add(early)) && m.to.Add(way).Before(w.To) })
+		switch {
+		case !got[n]:
+			if missed++; !touched {
+				outside++
+			}
+		case inside:
+			within++
+		}
+	}
+	t.Logf("%d of %d missed", missed, last)
+	if outside > 0 {
+		t.Errorf("%d of %d messages missed outside of the reported deaf windows:\n%s", outside, missed, out.events())
+	}
+	if exact && within > 0 {
+		t.Errorf("%d messages within a deaf window were received:\n%s", within, out.events())
+	}
+}
+
+// A broker's process is stopped and continues. The clients must not report that the network was cut.
+func TestBrokerStandsStill(t *testing.T) {
+	t.Parallel()
+	for _, spell := range []time.Duration{2500 * time.Millisecond, 5 * time.Second} {
+		t.Run(spell.String(), func(t *testing.T) {
+			t.Parallel()
+			b := brokertest.Start(t)
+			_, heard := connectSubscriber(t, b.URL(), subscriber.Config{})
+			_, told := connectPublisher(t, b.URL(), publisher.Config{})
+			b.Freeze(t)
+			b.AwaitStale(t)
+			frozen := time.NewTimer(spell)
+			<-frozen.C
+			b.Thaw(t)
+			for _, events := range []*eventlog.Log{heard, told} {
+				if e := events.Next(t, connection.EventResumed); e.CutFromBroker() {
+					t.Errorf("it reports that the network was cut:\n%s", events)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,12 @@
+//go:build slow
+
+// Package truereports_test tests that clients report each message that they may have lost.
+package truereports_test
+
+import (
+	"testing"
+
+	"vigil/integration/internal/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m) }
