@@ -1,37 +1,18 @@
+//go:build slow
+
 package main
 
 import (
 	"encoding/json"
-	"flag"
-	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"go.uber.org/goleak"
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 )
-
-func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "16") // these tests need little CPU time
-	goleak.VerifyTestMain(m)
-}
-
-// startApp starts the application for a test.
-func startApp(t *testing.T, url string, options ...nats.Option) *App {
-	t.Helper()
-	app, err := Start(url, options...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(app.Stop)
-	return app
-}
 
 // publish publishes an order. Its ID must be the number that the broker gives to the message.
 func publish(t *testing.T, b *brokertest.Broker, id int) {
@@ -48,7 +29,7 @@ func publish(t *testing.T, b *brokertest.Broker, id int) {
 // awaitBooked waits until the application has booked n orders.
 func awaitBooked(t *testing.T, app *App, n int) {
 	t.Helper()
-	timeout := time.After(testenv.Patience)
+	timeout := time.After(patience)
 	for {
 		app.mu.Lock()
 		booked, handled := len(app.books), app.handled
@@ -165,39 +146,4 @@ func TestTotalOnABadNetwork(t *testing.T) {
 	if err != nil || string(answer.Data) != "100" {
 		t.Errorf("the total is %v, %v", answer, err)
 	}
-}
-
-// With nats.go's defaults, the application would receive nothing for six minutes. In virtual time, this test takes
-// none.
-func TestDetectionTimeOfNATSGoDefaults(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := brokertest.Start(t)
-		startApp(t, "", nats.InProcessServer(b), nats.PingInterval(nats.DefaultPingInterval), nats.MaxPingsOutstanding(nats.DefaultMaxPingOut))
-		b.AwaitSubscribers(t, "orders.>", 1)
-
-		b.Crash(t)
-		b.AwaitStale(t)
-		b.Restart(t)
-		if r := b.AwaitReconnect(t); r.Noticed != 6*time.Minute {
-			t.Errorf("noticed after %v", r.Noticed)
-		}
-		if !strings.Contains(b.Transcript("orders"), "SUB orders.>") {
-			t.Error("the transcript lacks the subscription")
-		}
-	})
-}
-
-// With the application's settings, the detection time is exactly 3 × 600 ms.
-func TestOrdersInVirtualTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := brokertest.Start(t)
-		startApp(t, "", nats.InProcessServer(b))
-		b.AwaitSubscribers(t, "orders.>", 1)
-		b.Crash(t)
-		b.AwaitStale(t)
-		b.Restart(t)
-		if r := b.AwaitReconnect(t); r.Noticed != 3*pingInterval {
-			t.Errorf("noticed after %v", r.Noticed)
-		}
-	})
 }

@@ -2,10 +2,13 @@
 // orders.>, each once, and replies to requests on books.total. Its tests show how to test with package brokertest that
 // such an application survives the loss of its broker.
 //
-//	go run ./integration/orders nats://127.0.0.1:4222
+//	go run ./examples/orders [URL]
+//
+// Without a URL, it connects to the servers in NATS_URL, or to 127.0.0.1:4222.
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -13,7 +16,7 @@ import (
 )
 
 func main() {
-	url := "nats://127.0.0.1:4222"
+	url := cmp.Or(os.Getenv("NATS_URL"), "nats://127.0.0.1:4222")
 	if len(os.Args) > 1 {
 		url = os.Args[1]
 	}

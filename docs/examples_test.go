@@ -1,0 +1,66 @@
+//go:build slow
+
+package docs
+
+import (
+	"bufio"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
+	"vigil/publisher"
+)
+
+// The programs in the folder examples run, as its README says.
+func TestExamples(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	runGo(t, "build", "-ldflags=-s -w", "-o", dir, "../examples/...")
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	start := func(t *testing.T, name, url string) *bufio.Reader {
+		program := exec.CommandContext(ctx, filepath.Join(dir, name))
+		program.Env = append(os.Environ(), "NATS_URL="+url)
+		program.Stderr = t.Output()
+		stdout, err := program.StdoutPipe()
+		testenv.Must(t, err)
+		testenv.Must(t, program.Start())
+		t.Cleanup(func() { _, _ = program.Process.Kill(), program.Wait() })
+		return bufio.NewReader(stdout)
+	}
+
+	t.Run("incident", func(t *testing.T) {
+		out, err := exec.CommandContext(ctx, filepath.Join(dir, "incident")).CombinedOutput()
+		want := regexp.MustCompile(`crash: .*\n.* lost: .*stale connection.*\n.* restart: .*\n.* resumed: .*may be missing`)
+		if err != nil || !want.Match(out) {
+			t.Errorf("%v\n%s", err, out)
+		}
+	})
+	t.Run("publish, subscribe and guard", func(t *testing.T) {
+		b := brokertest.Start(t)
+		outputs := map[string]*bufio.Reader{"subscribe": start(t, "subscribe", b.URL()), "guard": start(t, "guard", b.URL())}
+		b.AwaitSubscribers(t, "orders.>", 2)
+		start(t, "publish", b.URL())
+		for name, output := range outputs {
+			if line, err := output.ReadString('\n'); line != "orders.new: order 1\n" {
+				t.Errorf("%s prints %q, %v", name, line, err)
+			}
+		}
+	})
+	t.Run("orders", func(t *testing.T) {
+		b := brokertest.Start(t)
+		start(t, "orders", b.URL())
+		b.AwaitSubscribers(t, "books.total", 1)
+		pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{KeepTrying: true})
+		testenv.Must(t, err)
+		defer pub.Close()
+		if total, err := pub.Request(ctx, "books.total", nil); err != nil || string(total.Data) != "0" {
+			t.Errorf("the total is %v, %v", total, err)
+		}
+	})
+}
