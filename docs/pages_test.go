@@ -66,6 +66,9 @@ func unindented(text string) string {
 	return b.String()
 }
 
+// isComplete reports whether a Go block of a page is a complete file.
+func isComplete(block string) bool { return strings.HasPrefix(block, "package ") }
+
 // Each Go block of a page is part of a test or an example, except for indentation. So code that users copy compiles.
 // TestProgramsOfThePages checks the blocks that are complete files.
 func TestGoOfThePages(t *testing.T) {

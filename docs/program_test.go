@@ -1,3 +1,5 @@
+//go:build slow
+
 package docs
 
 import (
@@ -17,9 +19,6 @@ import (
 	"vigil/subscriber"
 )
 
-// isComplete reports whether a Go block of a page is a complete file.
-func isComplete(block string) bool { return strings.HasPrefix(block, "package ") }
-
 // Each complete file on a page can be copied, and runs.
 func TestProgramsOfThePages(t *testing.T) {
 	for _, page := range pages(t) {
@@ -28,9 +27,6 @@ func TestProgramsOfThePages(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprint(page, "#", i), func(t *testing.T) {
-				if page != "docs/keep-nats-go.md" {
-					testenv.NeedAll(t) // linking takes seconds
-				}
 				t.Parallel()
 				if strings.Contains(block, "\nfunc Test") {
 					runGo(t, "test", "-vet=off", "-ldflags=-s -w", save(t, "orders_test.go", block))
@@ -45,7 +41,6 @@ func TestProgramsOfThePages(t *testing.T) {
 // The examples that docs/clients.md links to as complete programs run as such. They have no output to compare, so
 // go test only compiles them.
 func TestProgramsOfTheExamples(t *testing.T) {
-	testenv.NeedAll(t) // linking takes seconds
 	packageLine, function := regexp.MustCompile(`^package \w+`), regexp.MustCompile(`func Example\w*`)
 	for _, name := range []string{"subscriber/example_program_test.go", "publisher/example_program_test.go", "publisher/example_from_test.go"} {
 		t.Run(name, func(t *testing.T) {

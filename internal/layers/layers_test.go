@@ -96,7 +96,7 @@ var layers = [][]string{
 	{"cmd/vigil/internal/control", "cmd/vigil/internal/output", "internal/lab"},
 	{"cmd/vigil/internal/connect", "internal/lab/..."},
 	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd", "cmd/vigil/internal/proxycmd"},
-	{"cmd/vigil", "cmd/vigil-lab", "integration/..."},
+	{"cmd/vigil", "cmd/vigil-lab", "examples/...", "integration/...", "vigil"},
 }
 
 // matches reports whether a pattern of layers or bans is for the package with this import path.
@@ -157,7 +157,7 @@ var bans = []ban{
 	{"the clients work with any server", clientPackages, oneOf(brokerPackages...)},
 	{"the broker works with any client", brokerPackages, oneOf(clientPackages...)},
 	// 2. nats-server is ten times as large as Vigil.
-	{"only the lab and natstest link nats-server", []string{"guard"}, oneOf("github.com/nats-io/nats-server/...")},
+	{"only the lab and natstest link nats-server", []string{"examples/...", "guard"}, oneOf("github.com/nats-io/nats-server/...")},
 	{
 		"only the guard, the lab and natstest link nats-server or nats.go",
 		[]string{"broker/brokertest", "cmd/vigil", "health/...", "subscriber"}, // these import all other packages for users
@@ -183,6 +183,31 @@ func TestBans(t *testing.T) {
 	}
 }
 
+// Each program with nats-server costs every quick run more than a second of linking.
+func TestFewQuickTestsLinkNATSServer(t *testing.T) {
+	want := []string{"vigil/guard.test", "vigil/integration.test", "vigil/publisher.test", "vigil/subscriber.test"}
+	var got []string
+	for path, p := range list(t, "-tags=", "-test", "./...") {
+		if strings.HasSuffix(path, ".test") && slices.Contains(p.Deps, "github.com/nats-io/nats-server/v2/server") {
+			got = append(got, path)
+		}
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		t.Errorf("%v link nats-server, want %v: give the new tests the build tag slow", got, want)
+	}
+}
+
+func TestUsersCanCopyTheExamples(t *testing.T) {
+	for path, p := range list(t, "-tags=slow", "-test", "./examples/...") {
+		for _, imported := range p.Imports {
+			if isOurs(imported) && strings.Contains(imported, "/internal/") {
+				t.Errorf("%s imports %s", path, imported)
+			}
+		}
+	}
+}
+
 // A reviewer of the guard must distrust only one package. Without reflect and unsafe, the others cannot reach a private field
 // of nats.go.
 func TestOnlyOnePackageReachesIntoNATSGo(t *testing.T) {
@@ -198,10 +223,10 @@ func TestOnlyOnePackageReachesIntoNATSGo(t *testing.T) {
 
 // A test that calls synctest.Test crashes the race detector only at times. The examples for users cannot import virtualtime.
 func TestBubblesUseVirtualTime(t *testing.T) {
-	examples := []string{"broker/brokertest/page_test.go", "integration/orders/app_test.go", "internal/lab/lesson/lesson_test.go"}
+	examples := []string{"broker/brokertest/page_test.go", "examples/orders/app_test.go", "internal/lab/lesson/lesson_test.go"}
 	call := regexp.MustCompile(`synctest\.Test\(`)
 	module := os.DirFS(root)
-	for path := range list(t, "./...") {
+	for path := range list(t, "-tags=slow", "./...") {
 		files, err := fs.Glob(module, strings.TrimPrefix(path, "vigil/")+"/*_test.go")
 		if err != nil {
 			t.Fatal(err)

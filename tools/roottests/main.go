@@ -1,10 +1,10 @@
-// Command slowtests lists the tests that do more with -tags slow, or as root, than in an ordinary user's quick run. So
-// CI need not run the others twice. Each line has a package and a test.
+// Command roottests lists the tests that do more as root than for an ordinary user. So CI need not run the others twice.
+// Each line has a package and a test.
 //
-//	go run -C tools ./slowtests
+//	go run -C tools ./roottests
 //
 // A test is listed if it uses one of the selectors, directly or through other declarations in its directory. Only names
-// are compared, so the list can have too many tests. TestMain is ignored: it only prepares for slow tests.
+// are compared, so the list can have too many tests. TestMain is ignored: it only prepares for such tests.
 package main
 
 import (
@@ -21,14 +21,14 @@ import (
 	"strings"
 )
 
-// selectors has the functions whose result depends on VIGIL_TEST=all, or on a privilege.
-var selectors = []string{"testenv.All", "testenv.NeedAll", "testenv.Pick", "testenv.NeedPrivilege", "faultproxy.CheckDropPackets"}
+// selectors has the functions whose result depends on a privilege. RunLikeGVisor runs other tests, which may need one.
+var selectors = []string{"testenv.RunLikeGVisor", "testenv.NeedPrivilege", "faultproxy.CheckDropPackets"}
 
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
 
 func main() {
 	log.SetFlags(0)
-	list := exec.Command("go", "list", "-C", "..", "-f", "{{.ImportPath}} {{.Dir}}", "./...")
+	list := exec.Command("go", "list", "-C", "..", "-tags", "slow", "-f", "{{.ImportPath}} {{.Dir}}", "./...")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
@@ -36,7 +36,7 @@ func main() {
 	}
 	for line := range strings.Lines(string(out)) {
 		path, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
-		tests, err := slowTests(dir)
+		tests, err := rootTests(dir)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -46,8 +46,8 @@ func main() {
 	}
 }
 
-// slowTests returns the tests to list for a directory, sorted.
-func slowTests(dir string) ([]string, error) {
+// rootTests returns the tests to list for a directory, sorted.
+func rootTests(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -68,13 +68,13 @@ func slowTests(dir string) ([]string, error) {
 			return nil, fmt.Errorf("%s: use %v only in test files: calls from other packages are not found", name, selectors)
 		}
 	}
-	slow := all.of(selectors)
-	if slices.Contains(slow, "init") {
+	tests := all.of(selectors)
+	if slices.Contains(tests, "init") {
 		return nil, fmt.Errorf("%s: an init function uses one of %v, so it is unknown which tests are affected", dir, selectors)
 	}
-	slow = slices.DeleteFunc(slow, func(name string) bool { return name == "TestMain" || !testName.MatchString(name) })
-	slices.Sort(slow)
-	return slow, nil
+	tests = slices.DeleteFunc(tests, func(name string) bool { return name == "TestMain" || !testName.MatchString(name) })
+	slices.Sort(tests)
+	return tests, nil
 }
 
 func usesSelector(file *ast.File) bool {

@@ -1,0 +1,26 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the check of the API needs earlier commits
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # as root, .ci/run has caches of its own
+      - name: Allow network namespaces to ordinary users
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Run the checks and tests
+        run: sudo env "PATH=$PATH" .ci/run

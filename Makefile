@@ -1,0 +1,15 @@
+.PHONY: test test-all lint demo
+
+test: # the quick tests, which also kill real brokers
+	go test ./...
+
+test-all: # also the tests of whole systems
+	go test -tags slow ./...
+
+lint:
+	@! gofmt -l . | grep .
+	go vet -tags slow ./...
+	go tool -modfile=tools/go.mod staticcheck -tags slow ./...
+
+demo: # a broker crashes without a FIN, and its subscriber reconnects
+	go run ./examples/incident
