@@ -6,8 +6,21 @@ import (
 	"vigil/internal/lab"
 )
 
-// explanation explains the name of a client or fault in the report.
+// explanation explains the name of a result, client or fault in the report.
 type explanation struct{ Name, About string }
+
+// resultsExplained explains the texts of summary.tableText and summary.missedText.
+var resultsExplained = []explanation{
+	{"n s", "the time from the beginning of the fault until the client detected it"},
+	{"(n s)", "not detected in this run; the time is computed from the client's settings"},
+	{"undetected", "not detected in this run, and no time can be computed"},
+	{"never", "with its settings, the client never detects the fault"},
+	{"quiet", "the broker was alive, and the client raised no false alarm"},
+	{"kept", "the client reported a silent broker, but kept the connection until it worked again"},
+	{"n false", "false alarms: the client closed n working connections"},
+	{"n closed", "the broker closed n connections, such as those of a slow consumer"},
+	{"missed n", "in a cluster, the client missed n messages; with repeats, the highest number"},
+}
 
 // contendersExplained explains the clients in the cells.
 func contendersExplained(cells []Cell) (all []explanation) {

@@ -29,9 +29,10 @@ type findingsPage struct {
 	When        string
 	Machine     []string       // the machine and the versions of the software
 	Clients     []explanation  // the clients
+	Results     []explanation  // the words in the tables
 	Blocks      []reportBlock  // the tables
 	MainPicture *reportPicture // time lines of the most important fault; nil if no broker was dead
-	ECDF        template.HTML  // picture with the distribution of the detection times
+	ECDF        template.HTML  // picture with the distribution of the detection times; "" without silent faults
 	Notes       []string
 	Limits      []string
 	Checked     int // number of cells in which Vigil's promises were checked
@@ -76,7 +77,7 @@ var limits = []string{
 	"Each time counts from the beginning of the fault, on the machine's clock, and includes the delays of a busy machine.",
 	"A message is missed if the broker took it and the subscribed client had not received it at the end of the run.",
 	"Times that are longer than the run are computed from the settings, and marked.",
-	"Vigil's detection time counts from the last received byte. A late detection breaks its promise, even if its process got no CPU time (paused_ms).",
+	"Vigil's detection time counts from the last received byte. A late detection breaks its promise, even if its process got no CPU time.",
 	"Vigil publishes on a second connection. While it publishes, the detection time is that of the publisher.",
 }
 
@@ -94,8 +95,8 @@ func pageOf(found Findings, now time.Time) findingsPage {
 	checked, broken := found.promises()
 	r := findingsPage{
 		Headline: headlineOf(found.Cells), When: now.UTC().Format("2 January 2006, 15:04 UTC"), Machine: machine(),
-		ECDF: template.HTML(ecdfPicture(found.Cells, "")), Clients: contendersExplained(found.Cells), Notes: notes(found), Limits: limits,
-		Checked: checked, Broken: len(broken), Cells: found.Cells,
+		ECDF: template.HTML(ecdfPicture(found.Cells)), Clients: contendersExplained(found.Cells), Notes: notes(found), Limits: limits,
+		Results: resultsExplained, Checked: checked, Broken: len(broken), Cells: found.Cells,
 	}
 	for _, c := range found.Cells {
 		if isChecked(c.Contender) && c.Broken == "" {
@@ -103,7 +104,7 @@ func pageOf(found Findings, now time.Time) findingsPage {
 		}
 	}
 	if cells := mainCells(found.Cells); len(cells) > 0 {
-		r.MainPicture = &reportPicture{cells[0].Fault, kindNamed(cells[0].Fault).about + ", at " + cells[0].Broker, template.HTML(timelinePicture(cells, ""))}
+		r.MainPicture = &reportPicture{cells[0].Fault, kindNamed(cells[0].Fault).about + ", at " + cells[0].Broker, template.HTML(timelinePicture(cells, pageWidth, ""))}
 	}
 	r.Blocks = blocksOf(summarise(found.Cells))
 	return r
@@ -144,7 +145,7 @@ func blockOf(all []summary) reportBlock {
 		}
 		b.Rows = append(b.Rows, row)
 		if b.Activity != IdleActivity { // idle clients have no time line, because they receive nothing anyway
-			b.Timelines = append(b.Timelines, reportPicture{k.name, k.about, template.HTML(timelinePicture(cells, ""))})
+			b.Timelines = append(b.Timelines, reportPicture{k.name, k.about, template.HTML(timelinePicture(cells, pageWidth, ""))})
 		}
 		from = to
 	}
@@ -215,8 +216,8 @@ func WriteMarkdown(w io.Writer, found Findings, now time.Time) error {
 		}
 	}
 	b.WriteString("\n")
-	for _, who := range r.Clients {
-		fmt.Fprintf(&b, "- **%s**: %s\n", who.Name, who.About)
+	for _, e := range slices.Concat(r.Results, r.Clients) {
+		fmt.Fprintf(&b, "- **%s**: %s\n", e.Name, e.About)
 	}
 	for _, note := range append(r.Notes, r.Limits...) {
 		b.WriteString("- " + note + "\n")

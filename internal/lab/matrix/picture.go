@@ -5,7 +5,6 @@ import (
 	"io"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"vigil/internal/lab"
@@ -17,18 +16,19 @@ import (
 const pictureStyle = `<style>
 .pic text{font:12px system-ui,sans-serif;fill:#1f2328}.pic .dim{fill:#656d76}.pic .grid{stroke:#d8dee4}
 .pic .fault{fill:#bf8700;fill-opacity:.14}.pic .blank{fill:#fff}.pic .track{fill:#2da44e;fill-opacity:.35}.pic .deaf{fill:#cf222e}.pic .aware{fill:#cf222e;fill-opacity:.28}
-.pic .mark{fill:#0969da;stroke:#fff}.pic .a{stroke:#0969da}.pic .b{stroke:#cf222e}.pic .c{stroke:#8250df}.pic .line{fill:none;stroke-width:2}
+.pic .mark{fill:#0969da;stroke:#fff}
 @media (prefers-color-scheme:dark){.pic .blank{fill:#0d1117}.pic text{fill:#e6edf3}.pic .dim{fill:#8d96a0}.pic .grid{stroke:#30363d}.pic .deaf,.pic .aware{fill:#f85149}
-.pic .mark{fill:#58a6ff;stroke:#0d1117}.pic .a{stroke:#58a6ff}.pic .b{stroke:#f85149}.pic .c{stroke:#bc8cff}}
+.pic .mark{fill:#58a6ff;stroke:#0d1117}}
 </style>`
 
 // Sizes in pictures, in pixels.
 const (
-	pictureWidth = 760
-	nameWidth    = 130 // column with the clients' names
-	captionWidth = 180 // column at the right with the captions
-	rowHeight    = 22
-	axisHeight   = 26
+	fileWidth   = 760 // of a picture in a file of its own
+	pageWidth   = 400 // of a picture in the page, which must fit on a phone
+	margin      = 16  // at both sides, for the labels of the time axis
+	labelHeight = 18  // a client's name and result, at the top of its row
+	rowHeight   = 32
+	axisHeight  = 26
 )
 
 // WriteSVG writes a picture with the time lines of all clients for the most important fault (see mainCells).
@@ -37,7 +37,7 @@ func WriteSVG(w io.Writer, found Findings) error {
 	if len(chosen) == 0 {
 		return fmt.Errorf("lab: no picture: no broker of receiving clients was dead in this run; choose --fault power-off")
 	}
-	_, err := io.WriteString(w, timelinePicture(chosen, pictureStyle))
+	_, err := io.WriteString(w, timelinePicture(chosen, fileWidth, pictureStyle))
 	if err != nil {
 		return fmt.Errorf("lab: write picture: %w", err)
 	}
@@ -64,25 +64,32 @@ func mainCells(cells []Cell) (chosen []Cell) {
 }
 
 // newPicture begins a picture with a label for screen readers.
-func newPicture(height int, label, style string) *report.Drawing {
-	p := report.NewDrawing(pictureWidth, height, fmt.Sprintf(`class="pic" aria-label="%s"`, report.Escape(label)))
+func newPicture(width, height int, label, style string) *report.Drawing {
+	p := report.NewDrawing(width, height, fmt.Sprintf(`class="pic" aria-label="%s"`, report.Escape(label)))
 	p.Add("%s", style)
 	return p
 }
 
+// drawLabel draws a client's name and result in the row whose top is at y.
+func drawLabel(p *report.Drawing, width, y int, name, result string) {
+	baseline := float64(y + labelHeight - 4)
+	p.Text(margin, baseline, "", name)
+	p.Text(float64(width-margin), baseline, `text-anchor="end"`, result)
+}
+
 // timelinePicture draws a row for each cell of one fault: when the client received nothing, when it detected the fault,
 // and how many messages it missed.
-func timelinePicture(cells []Cell, style string) string {
+func timelinePicture(cells []Cell, width int, style string) string {
 	end := time.Duration(0)
 	for _, c := range cells {
 		end = max(end, time.Duration(c.FaultMS)*time.Millisecond+timeAfter, c.DeafTo)
 	}
 	start := -time.Second // the picture begins before the fault
-	scale := float64(pictureWidth-nameWidth-captionWidth) / float64(end-start)
-	x := func(d time.Duration) float64 { return nameWidth + scale*float64(min(max(d, start), end)-start) }
+	scale := float64(width-2*margin) / float64(end-start)
+	x := func(d time.Duration) float64 { return margin + scale*float64(min(max(d, start), end)-start) }
 	height := axisHeight + rowHeight*len(cells)
 	first := cells[0]
-	p := newPicture(height, fmt.Sprintf("%s at %s, %s: when each client detected it", first.Fault, first.Broker, first.Activity), style)
+	p := newPicture(width, height, fmt.Sprintf("%s at %s, %s: when each client detected it", first.Fault, first.Broker, first.Activity), style)
 	p.Add(`<rect class="fault" x="%.1f" y="0" width="%.1f" height="%d"/>`,
 		x(0), x(time.Duration(first.FaultMS)*time.Millisecond)-x(0), rowHeight*len(cells))
 	for _, d := range ticks(end) {
@@ -90,6 +97,7 @@ func timelinePicture(cells []Cell, style string) string {
 		p.Text(x(d), float64(height-8), `class="dim" text-anchor="middle"`, fmt.Sprintf("%g s", d.Seconds()))
 	}
 	for k, c := range cells {
+		drawLabel(p, width, k*rowHeight, c.Contender, c.caption())
 		drawRow(p, c, k*rowHeight, start, end, x)
 	}
 	return p.End()
@@ -97,8 +105,7 @@ func timelinePicture(cells []Cell, style string) string {
 
 // drawRow draws the row of one client with its top at y.
 func drawRow(p *report.Drawing, c Cell, y int, start, end time.Duration, x func(time.Duration) float64) {
-	middle := y + rowHeight/2
-	p.Text(nameWidth-8, float64(middle+4), `text-anchor="end"`, c.Contender)
+	middle := y + labelHeight + 5
 	p.Add(`<rect class="track" x="%.1f" y="%d" width="%.1f" height="8"/>`, x(start), middle-4, x(end)-x(start))
 	if from, to, deaf := c.deafSpan(end); deaf { // a rectangle in the background's colour hides the track there
 		p.Add(`<rect class="blank" x="%.1f" y="%d" width="%.1f" height="8"/>`, x(from), middle-4, x(to)-x(from))
@@ -115,7 +122,6 @@ func drawRow(p *report.Drawing, c Cell, y int, start, end time.Duration, x func(
 		at := x(time.Duration(*c.DetectedMS) * time.Millisecond)
 		p.Add(`<path class="mark" d="M%.1f %d l6 6 l-6 6 l-6 -6 z"><title>%s</title></path>`, at, middle-6, report.Escape(c.Cause))
 	}
-	p.Text(pictureWidth-captionWidth+8, float64(middle+4), `class="dim"`, c.caption())
 }
 
 // deafSpan returns the beginning and the end of the time in which the client received nothing. If the client did not receive
@@ -165,86 +171,53 @@ func ticks(end time.Duration) []time.Duration {
 
 // Constants of ecdfPicture. Its time axis is logarithmic, and ends with the longest fault.
 const (
-	ecdfHeight = 300
-	ecdfFrom   = 0.1 // start of the axis, in seconds
+	ecdfRowHeight = 44
+	ecdfFrom      = 0.1 // start of the axis, in seconds
 )
 
-// ecdfPicture draws a line for each client: the share of the silent faults that the client had detected after a given
-// time. Such a curve is called an empirical cumulative distribution function (ECDF).
-func ecdfPicture(cells []Cell, style string) string {
+// ecdfPicture draws the share of the silent faults that each client had detected after a given time. Such a curve is
+// called an empirical cumulative distribution function (ECDF). Each client has its own row, because equal curves would
+// cover each other. ecdfPicture returns "" if there was no silent fault.
+func ecdfPicture(cells []Cell) string {
+	var names []string
 	to := 10 * ecdfFrom
 	for _, name := range contendersIn(cells) {
-		_, _, end := silentTimes(cells, name)
-		to = max(to, end.Seconds())
+		if _, all, end := silentTimes(cells, name); all > 0 {
+			names = append(names, name)
+			to = max(to, end.Seconds())
+		}
+	}
+	if len(names) == 0 {
+		return ""
 	}
 	x := func(s float64) float64 {
 		s = min(max(s, ecdfFrom), to)
-		return 50 + (pictureWidth-50-captionWidth)*math.Log10(s/ecdfFrom)/math.Log10(to/ecdfFrom)
+		return margin + (pageWidth-2*margin)*math.Log10(s/ecdfFrom)/math.Log10(to/ecdfFrom)
 	}
-	y := func(share float64) float64 { return 12 + (ecdfHeight-12-axisHeight)*(1-share) }
-	p := newPicture(ecdfHeight, "Share of silent faults detected over time", style)
-	for _, s := range []float64{0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100, 200, 500} {
+	height := axisHeight + ecdfRowHeight*len(names)
+	p := newPicture(pageWidth, height, "Share of silent faults detected over time", "")
+	for _, s := range []float64{0.1, 0.2, 0.5, 1, 2, 5, 10, 30, 100, 300} {
 		if s > to {
 			break
 		}
-		p.Add(`<line class="grid" x1="%.1f" x2="%.1f" y1="%.1f" y2="%.1f"/>`, x(s), x(s), y(0), y(1))
-		p.Text(x(s), ecdfHeight-8, `class="dim" text-anchor="middle"`, fmt.Sprintf("%g s", s))
+		p.Add(`<line class="grid" x1="%.1f" x2="%.1f" y1="%d" y2="%d"/>`, x(s), x(s), labelHeight, height-axisHeight+4)
+		p.Text(x(s), float64(height-8), `class="dim" text-anchor="middle"`, fmt.Sprintf("%g s", s))
 	}
-	for _, share := range []float64{0, 0.5, 1} {
-		p.Add(`<line class="grid" x1="50" x2="%d" y1="%.1f" y2="%.1f"/>`, pictureWidth-captionWidth, y(share), y(share))
-		p.Text(44, y(share)+4, `class="dim" text-anchor="end"`, fmt.Sprintf("%.0f %%", 100*share))
-	}
-	var taken []float64 // see placeLabel
-	for k, name := range contendersIn(cells) {
+	const curveHeight = ecdfRowHeight - labelHeight
+	for k, name := range names {
 		times, all, end := silentTimes(cells, name)
-		if all == 0 {
-			continue
+		top, right := k*ecdfRowHeight, x(end.Seconds())
+		drawLabel(p, pageWidth, top, name, fmt.Sprintf("detected %d of %d", len(times), all))
+		p.Add(`<rect class="all" x="%d" y="%d" width="%.1f" height="%d"/>`, margin, top+labelHeight, right-margin, curveHeight)
+		// The curve has a step for each detected fault. In an SVG path, H is a horizontal line, and V and v are vertical ones.
+		var steps string
+		for _, d := range times {
+			steps += fmt.Sprintf("H%.1fv%.2f", x(d.Seconds()), -curveHeight/float64(all))
 		}
-		// The line has a step for each detected fault. In an SVG path, H is a horizontal line and V a vertical one.
-		path, share := fmt.Sprintf("M%.1f %.1f", x(ecdfFrom), y(0)), 0.0
-		for n, d := range times {
-			next := float64(n+1) / float64(all)
-			path += fmt.Sprintf("H%.1fV%.1f", x(d.Seconds()), y(next))
-			share = next
-		}
-		path += fmt.Sprintf("H%.1f", x(end.Seconds()))
-		p.Add(`<path class="line %s" stroke-dasharray="%s" d="%s"/>`, familyClass(name), dashes[k%len(dashes)], path)
-		p.Text(pictureWidth-captionWidth+8, placeLabel(&taken, y(share)+4), "", name)
+		bottom := top + ecdfRowHeight
+		p.Add(`<path class="share" d="M%d %d%sH%.1fV%dZ"/>`, margin, bottom, steps, right, bottom)
 	}
 	return p.End()
-}
-
-// dashes are dash patterns. They distinguish lines of the same colour.
-var dashes = []string{"none", "6 3", "2 3", "9 3 2 3"}
-
-// familyClass returns the CSS class for the colour of a client's line: one colour for Vigil's clients, one for nats.go and
-// nats.js, and one for all others.
-func familyClass(name string) string {
-	switch {
-	case strings.HasPrefix(name, "vigil"):
-		return "a"
-	case strings.HasPrefix(name, "nats"):
-		return "b"
-	}
-	return "c"
-}
-
-// labelHeight is the minimum distance between two labels, in pixels.
-const labelHeight = 13
-
-// placeLabel returns the position for a label: y, or the nearest position at which the label covers no other one. taken has
-// the positions of the labels so far; placeLabel adds the new one.
-func placeLabel(taken *[]float64, y float64) float64 {
-	for step := 0.0; ; step++ {
-		for _, candidate := range []float64{y + labelHeight*step, y - labelHeight*step} {
-			free := candidate > 10 && candidate < ecdfHeight-10 &&
-				!slices.ContainsFunc(*taken, func(t float64) bool { return math.Abs(t-candidate) < labelHeight })
-			if free || step > 40 { // stop searching after 40 steps, and let the labels overlap
-				*taken = append(*taken, candidate)
-				return candidate
-			}
-		}
-	}
 }
 
 // silentTimes returns the sorted detection times of a client for silent faults, the number of these faults, and how

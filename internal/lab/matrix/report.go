@@ -217,7 +217,7 @@ func WriteTables(w io.Writer, found Findings, width int) {
 	for _, list := range []struct {
 		heading string
 		all     []explanation
-	}{{"Clients", contendersExplained(found.Cells)}, {"Faults", faultsExplained(found.Cells)}} {
+	}{{"Results", resultsExplained}, {"Clients", contendersExplained(found.Cells)}, {"Faults", faultsExplained(found.Cells)}} {
 		if len(list.all) > 0 {
 			fmt.Fprintf(w, "\n%s\n", list.heading)
 		}
@@ -310,12 +310,7 @@ func (s summary) inTime() string {
 // notes returns the explanations below the tables, and the trials that were left out, were skipped or have failed.
 func notes(found Findings) []string {
 	all := []string{
-		"A time is the detection time: from the beginning of the fault until the client detected it. A time in brackets is computed from the client's settings, since it did not detect the fault within the run. " +
-			"never: with its settings, the client never detects the fault. undetected: it did not detect the fault within the run, and nothing can be computed. quiet: there was no dead broker, and no false alarm. " +
-			"kept: the client reported that the broker did not answer, but kept the connection until it worked again. " +
-			"n false: the client closed n working connections. n closed: the broker closed n connections, such as those of a slow consumer. " +
-			"missed n, in a cluster: the client missed n messages; with repeats, this is the highest number.",
-		"Each client is a process in its own network namespace, as if it had its own host. Faults of the broker last until all clients have detected them, if the run is long enough; fault_ms is how long they lasted.",
+		"Each client is a process in its own network namespace, as if it had its own host. Faults of the broker last until all clients have detected them, if the run is long enough.",
 	}
 	if len(found.Cells) > 0 {
 		all = append(all, "This run is "+found.Cells[0].RunID+".")

@@ -187,7 +187,7 @@ func TestWriteHTML(t *testing.T) {
 	for _, want := range []string{
 		"<h1>nats.go would miss messages for up to 360\u00a0s, computed from its settings, when", "Vigil detected it after 1.8\u00a0s",
 		`<td class="good" title="vigil; cause: stale: &lt;host&gt; gone;`, `">1.8 s</td>`, `">(360 s)</td>`, `<td class="false"`, "3 false</td>",
-		"kept in all of its 4", "<title>no messages from -0.05 s to 1.84 s</title>", "missed 80", "Skipped: starved",
+		"apply to 4 of them. Vigil kept every promise.", "<dt>quiet</dt>", "<title>no messages from -0.05 s to 1.84 s</title>", "missed 80", "Skipped: starved",
 		"<dt>nats.go-1s</dt><dd>nats.go with a PING every second", "<th>power-off<small>the host loses power, and is back at the end</small></th>",
 	} {
 		if !strings.Contains(page, want) {
@@ -235,9 +235,23 @@ func TestReportOfACluster(t *testing.T) {
 
 // The lines end with the run, which here takes 5 s.
 func TestDistributionEndsWithTheRun(t *testing.T) {
-	picture := ecdfPicture(someFindings().Cells, "")
+	picture := ecdfPicture(someFindings().Cells)
 	if !strings.Contains(picture, ">5 s</text>") || strings.Contains(picture, ">10 s</text>") {
 		t.Errorf("the axis does not end with the run:\n%s", picture)
+	}
+}
+
+func TestDistributionHasARowForEachClient(t *testing.T) {
+	cells := someFindings().Cells
+	picture := ecdfPicture(cells)
+	for part, want := range map[string]int{`class="share"`: 3, "detected 2 of 2": 2, "detected 0 of 2": 1} {
+		if got := strings.Count(picture, part); got != want {
+			t.Errorf("%s is in the picture %d times, want %d", part, got, want)
+		}
+	}
+	alive := slices.DeleteFunc(cells, func(c Cell) bool { return c.Dead })
+	if picture := ecdfPicture(alive); picture != "" {
+		t.Errorf("a picture without silent faults:\n%s", picture)
 	}
 }
 
