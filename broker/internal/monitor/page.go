@@ -13,18 +13,24 @@ import (
 const links = `<footer>
 <nav aria-label="For tools">
 <ul>
-<li><a href="./varz">General</a></li>
+<li>Monitoring</li>
+<li><a href="./healthz">Health</a></li>
+<li><a href="./metrics">Metrics for Prometheus</a></li>
+<li><a href="./status.json">This page as JSON</a></li>
+</ul>
+<ul>
+<li>Clients</li>
 <li><a href="./connz">Connections</a></li>
+<li><a href="./connz?state=closed">Closed connections</a></li>
 <li><a href="./subsz">Subscriptions</a></li>
+<li><a href="./leafz">Leaf nodes</a></li>
+</ul>
+<ul>
+<li>Broker</li>
+<li><a href="./varz">General</a></li>
+<li><a href="./jsz?streams=1&amp;consumers=1">Streams</a></li>
 <li><a href="./accountz">Accounts</a></li>
 <li><a href="./accstatz">Traffic of accounts</a></li>
-<li><a href="./metrics">Figures for Prometheus</a></li>
-<li><a href="./status.json">This page as JSON</a></li>
-<li><a href="./routez">Routes</a></li>
-<li><a href="./jsz?streams=1&amp;consumers=1">Streams</a></li>
-<li><a href="./leafz">Leaf nodes</a></li>
-<li><a href="./gatewayz">Gateways</a></li>
-<li><a href="./healthz">Health</a></li>
 </ul>
 </nav>
 </footer>`
