@@ -197,7 +197,7 @@ type Event struct {
 	// Unconfirmed. With the guard's ResendUnacknowledged, it includes messages that may arrive twice. Set for Resumed.
 	TakenBack Tally
 	// TakeBackErr is the reason why no message could be taken back from a stale connection. Set for Resumed, if there are
-	// unconfirmed messages that are not sent again.
+	// unconfirmed messages that are not sent again. It is nil if the only reason is that the kernel had sent them all.
 	TakeBackErr error
 	// AtRisk has the unconfirmed messages themselves, in order. Set for Lost and NoReceiver, by publishers with
 	// Config.KeepUnconfirmed and without Config.Confirmed.
@@ -350,9 +350,9 @@ func (e Event) writeUnconfirmed(b *strings.Builder) {
 		fmt.Fprintf(b, "; %v unconfirmed", e.Unconfirmed)
 	}
 	if e.TakenBack != (Tally{}) {
-		fmt.Fprintf(b, "; %v taken back and queued again", e.TakenBack)
+		fmt.Fprintf(b, "; %v taken back from the old socket and queued again", e.TakenBack)
 	}
 	if e.TakeBackErr != nil {
-		fmt.Fprintf(b, "; none taken back: %v", e.TakeBackErr)
+		fmt.Fprintf(b, "; messages left in the old socket, none taken back: %v", e.TakeBackErr)
 	}
 }
