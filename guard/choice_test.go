@@ -5,7 +5,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
@@ -15,7 +14,7 @@ import (
 func TestOneServerReachesMaxReconnects(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []int{1, 3} {
-		b, r := natstest.Start(t), newRecord(t)
+		b, r := startBroker(t), newRecord(t)
 		urls := b.URL() + "," + testenv.RefusingURL(t) + "," + testenv.RefusingURL(t)
 		nc := testenv.MustGet[*nats.Conn](t)(natsConnect(urls, nats.DontRandomize(), nats.MaxReconnects(limit), nats.ReconnectWait(1),
 			nats.ReconnectJitter(1, 1), guard.Option(guard.Config{Heartbeat: never, OnEvent: r.Add})))

@@ -11,19 +11,18 @@ import (
 	"vigil/guard"
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // A Close that waited for its own caller would end only at its limit.
 func TestCloseFromACallback(t *testing.T) {
 	t.Parallel()
-	url := natsserver.Start(t, server.Options{}).ClientURL()
+	url := startServer(t, server.Options{}).ClientURL()
 	observer := testenv.MustGet[*nats.Conn](t)(natsConnect(url))
 	defer observer.Close()
 	for _, caller := range []string{"OnEvent", "ConnectHandler", "Conn.Subscribe", "guard.Subscribe"} {
 		t.Run(caller, func(t *testing.T) {
 			last := testenv.MustGet[*nats.Subscription](t)(observer.SubscribeSync(caller))
-			testenv.Must(t, observer.Flush())
+			testenv.Must(t, observer.FlushTimeout(patience))
 			ready := make(chan *nats.Conn, 1)
 			took := make(chan time.Duration, 1)
 			closeIn := func(callback string) {

@@ -10,12 +10,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
@@ -128,7 +126,7 @@ func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
 			config = server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()}
 			options = append(options, nats.Secure(ca.Client()))
 		}
-		url := natsserver.Start(t, config).ClientURL()
+		url := startServer(t, config).ClientURL()
 		for range 10 {
 			nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, options...)
 			publish(t, nc, 1, 1)
@@ -146,7 +144,7 @@ func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
 func TestCloseIncludesRepliesOnTheExtraConnection(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	servers := natstest.StartCluster(t, 2)
+	servers := startCluster(t, 2)
 	nc, r := connectWith(t, servers[0].URL()+","+servers[1].URL(), guard.Config{PausedWait: patience}, nats.DontRandomize())
 	jobs := make(chan *nats.Msg, 1)
 	testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "jobs", jobs))

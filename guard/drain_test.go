@@ -53,8 +53,9 @@ func TestLostWhileDraining(t *testing.T) {
 
 // With a real socket, the guard also has the kernel's TCP data.
 func TestSocketLostWhileDraining(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	drainCase{fault: crash, lost: true}.run(t, b, b.URL())
 }
 

@@ -28,8 +28,8 @@ func storeOnce(ctx context.Context, js jetstream.JetStream, subject, id, data st
 // or a long job makes it collect messages that it cannot handle in time.
 func Example_pullHeartbeat() {
 	test(func(t testing.TB) {
-		b := natstest.Start(t, natstest.Config{JetStream: true})
-		nc, err := nats.Connect(b.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
+		b := startBroker(t, natstest.Config{JetStream: true})
+		nc, err := nats.Connect(b.URL(), nats.Timeout(10*time.Second), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
 			guard.Option(guard.Config{}))
 		check(err)
 		defer nc.Close()

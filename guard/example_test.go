@@ -21,7 +21,7 @@ import (
 
 // dial connects as a program does that stays with nats.go.
 func dial(url string) (*nats.Conn, error) {
-	return nats.Connect(url,
+	return natsConnect(url,
 		nats.MaxReconnects(-1), // by default, nats.go stops reconnecting after 60 attempts
 		guard.Option(guard.Config{ // must be the last option
 			OnEvent: func(e connection.Event) { log.Print(e) }, // connected, lost, resumed …
@@ -29,11 +29,12 @@ func dial(url string) (*nats.Conn, error) {
 	)
 }
 
-// The manual shows dial. It waits 2 s before a reconnect, so the examples, which cannot be parallel,
-// have other options.
+// The manual shows the options of dial. With them, nats.go waits 2 s before a reconnect. So the examples, which
+// cannot be parallel, have other options.
 func TestDialOfTheManual(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	nc := testenv.MustGet[*nats.Conn](t)(dial(b.URL()))
 	defer nc.Close()
 	testenv.Must(t, healthy(nc))
@@ -54,8 +55,8 @@ func healthy(nc *nats.Conn) error {
 // The server of a JetStream consumer loses power and comes back. The consumer continues after its last message.
 func Example_consumer() {
 	test(func(t testing.TB) {
-		b := natstest.Start(t, natstest.Config{JetStream: true})
-		nc, err := nats.Connect(b.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
+		b := startBroker(t, natstest.Config{JetStream: true})
+		nc, err := nats.Connect(b.URL(), nats.Timeout(10*time.Second), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
 			guard.Option(guard.Config{}))
 		check(err)
 		defer nc.Close()
@@ -98,16 +99,17 @@ func Example_consumer() {
 // of its keys again, and the program must repeat a Watch that fails.
 func Example_keyValue() {
 	test(func(t testing.TB) {
-		b := natstest.Start(t, natstest.Config{JetStream: true})
+		b := startBroker(t, natstest.Config{JetStream: true})
 		resumed := make(chan struct{}, 1)
-		nc, err := nats.Connect(b.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), guard.Option(guard.Config{
-			Heartbeat: heartbeat.Within(time.Second), // sooner than by default
-			OnEvent: func(e connection.Event) {
-				if e.Kind == connection.EventResumed {
-					resumed <- struct{}{}
-				}
-			},
-		}))
+		nc, err := nats.Connect(b.URL(), nats.Timeout(10*time.Second), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
+			guard.Option(guard.Config{
+				Heartbeat: heartbeat.Within(time.Second), // sooner than by default
+				OnEvent: func(e connection.Event) {
+					if e.Kind == connection.EventResumed {
+						resumed <- struct{}{}
+					}
+				},
+			}))
 		check(err)
 		defer nc.Close()
 		ctx := context.Background()

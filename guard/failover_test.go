@@ -22,7 +22,6 @@ import (
 	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // homeDialer is a program's own dialer. Until mayLeave is set, it reaches only one server, so a false alarm on a busy
@@ -102,7 +101,7 @@ func TestStaysWithoutLoginElsewhere(t *testing.T) {
 func TestHeldMessagesAreLimited(t *testing.T) {
 	testenv.NeedAll(t) // the blocked Publish holds nats.go's lock, which would stop virtual time
 	t.Parallel()
-	first, second := natstest.Start(t), natstest.Start(t, natstest.Config{Config: brokertest.Config{Token: "secret"}})
+	first, second := startBroker(t), startBroker(t, natstest.Config{Config: brokertest.Config{Token: "secret"}})
 	nc, r, allowOthers := connectAtHome(t, []string{first.URL(), second.URL()}, nats.ReconnectBufSize(100_000), nats.FlusherTimeout(3*time.Second))
 	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	allowOthers()
@@ -150,7 +149,7 @@ func TestTrialLoginUsesPresentOptions(t *testing.T) {
 // The test needs the kernel, which makes the server look paused.
 func TestPublishedAfterTheLoss(t *testing.T) {
 	t.Parallel()
-	first, second := natstest.Start(t), natstest.Start(t)
+	first, second := startBroker(t), startBroker(t)
 	nc, r, allowOthers := connectAtHome(t, []string{first.URL(), second.URL()})
 	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	first.Freeze(t)
@@ -169,7 +168,7 @@ func TestRisksAfterAMove(t *testing.T) {
 	for name, queues := range map[string][]string{"publisher": nil, "subscriber": {""}, "worker": {"", "workers"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := natstest.StartCluster(t, 2, natstest.Config{Config: brokertest.Config{TLS: true}})
+			b := startCluster(t, 2, natstest.Config{Config: brokertest.Config{TLS: true}})
 			nc, r, allowOthers := connectAtHome(t, []string{b[0].URL(), b[1].URL()}, trusting(b...))
 			for _, queue := range queues {
 				testenv.MustGet[*nats.Subscription](t)(nc.QueueSubscribeSync("jobs", queue))
@@ -208,7 +207,7 @@ func TestSilentServerIsLastChoice(t *testing.T) {
 	for name, fault := range serverFaults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			first, second, third := natstest.Start(t), natstest.Start(t), testenv.RefusingURL(t)
+			first, second, third := startBroker(t), startBroker(t), testenv.RefusingURL(t)
 			_, r, allowOthers := connectAtHome(t, []string{first.URL(), second.URL(), third})
 			first.Freeze(t)
 			// nats.go holds its lock while it waits for INFO. That would delay Close, and stop virtual time.
@@ -235,7 +234,7 @@ func TestSecondLineIsFirstChoice(t *testing.T) {
 	for name, fault := range serverFaults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := natstest.StartCluster(t, 2)
+			b := startCluster(t, 2)
 			nc, r := connectWith(t, b[0].URL()+","+testenv.RefusingURL(t)+","+b[1].URL(), guard.Config{PausedWait: patience}, nats.DontRandomize())
 			subscribeProtected(t, nc)
 			if got := nextAttempt(t, r, b[0], fault); got != b[1].URL() {
@@ -250,7 +249,7 @@ func TestSecondLineInAnotherCluster(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	start := func(cluster string) *server.Server {
-		return natsserver.Start(t, server.Options{Cluster: server.ClusterOpts{Name: cluster, Host: "127.0.0.1", Port: -1}})
+		return startServer(t, server.Options{Cluster: server.ClusterOpts{Name: cluster, Host: "127.0.0.1", Port: -1}})
 	}
 	first := start("east")
 	nc, r := connect(t, first.ClientURL()+","+start("west").ClientURL()+","+start("west").ClientURL(), nats.DontRandomize())
@@ -263,7 +262,7 @@ func TestSecondLineInAnotherCluster(t *testing.T) {
 
 func TestSavedMessages(t *testing.T) {
 	t.Parallel()
-	b := natstest.StartCluster(t, 2)
+	b := startCluster(t, 2)
 	nc, r := connectWith(t, b[0].URL()+","+b[1].URL(), guard.Config{PausedWait: patience}, nats.DontRandomize())
 	received := make(chan *nats.Msg, 3)
 	sub := testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "s", received))
@@ -286,7 +285,7 @@ func TestSavedMessages(t *testing.T) {
 // A server that was silent can answer before its routes work again.
 func TestReturnToASilentServerWidensTheWindow(t *testing.T) {
 	t.Parallel()
-	b := natstest.StartCluster(t, 2)
+	b := startCluster(t, 2)
 	nc, r := connectWith(t, b[0].URL()+","+b[1].URL(), guard.Config{PausedWait: time.Millisecond}, nats.DontRandomize())
 	testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("s"))
 	testenv.Must(t, nc.FlushTimeout(patience))

@@ -26,7 +26,6 @@ import (
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -64,16 +63,14 @@ func flood(t *testing.T, nc *nats.Conn, r *record, size int) (stop func()) {
 // A server vanishes while the program publishes and the socket is full. The blocked write holds nats.go's lock, which
 // its reader needs, too. The test runs with and without the kernel's TCP data.
 func TestServerVanishesWhilePublishing(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	for name, options := range map[string][]nats.Option{"with TCP_INFO": nil, "without": {nats.SetCustomDialer(blind{})}} {
 		for size, messages := range map[int]string{128: "small", 512 << 10: "large"} {
 			t.Run(name+", "+messages, func(t *testing.T) {
-				if !testenv.All() && (options == nil) == (messages == "large") {
-					t.Skip("its like is tried with other messages")
-				}
 				t.Parallel()
-				b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
+				b := startBroker(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 				nc, r := connect(t, b.URL(), options...)
 				stop := flood(t, nc, r, size)
 				b.Crash(t)
@@ -97,7 +94,7 @@ func TestServerVanishesWhilePublishing(t *testing.T) {
 func TestSlowUpload(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	other, _ := connect(t, b.URL())
 	sub := testenv.MustGet[*nats.Subscription](t)(other.SubscribeSync("flood"))
 	b.AwaitSubscribers(t, "flood", 1)
@@ -159,6 +156,7 @@ func slowUplink(t *testing.T, url string, rate int) (link string, heal func()) {
 // A server vanishes while nats.go sends the messages that were published without a connection. nats.go reports the
 // connection before that, and holds its lock until everything is sent. That lock would stop virtual time.
 func TestServerVanishesAfterReconnect(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	data := make([]byte, 1<<20)
 	t.Run("buffered by nats.go", func(t *testing.T) {
@@ -188,7 +186,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 // vanishAfterReconnect calls lose, which stops the server and publishes more than a socket accepts. The server then
 // comes back, and vanishes while these messages are sent.
 func vanishAfterReconnect(t *testing.T, cfg brokertest.Config, lose func(*brokertest.Broker, *nats.Conn, *record)) {
-	b := natstest.Start(t, natstest.Config{Config: cfg})
+	b := startBroker(t, natstest.Config{Config: cfg})
 	nc, r := connect(t, b.URL(), nats.Name("shop"), nats.ReconnectBufSize(12<<20))
 	testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
@@ -235,7 +233,7 @@ func TestServerFreezes(t *testing.T) {
 // A server that ends closes its connections with a FIN, so they are not stale. nats.go reports the cause, too.
 func TestServerEnds(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	nc, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never}, nats.ReconnectWait(10*time.Millisecond))
 	b.Kill(t)
 	if lost := r.await(connection.EventLost, 1); lost.Loss.Cause != connection.CauseClosed && lost.Loss.Cause != connection.CauseReset {
@@ -283,17 +281,17 @@ func TestTransports(t *testing.T) {
 	secure := nats.Secure(ca.Client())
 	t.Run("TLS", func(t *testing.T) {
 		t.Parallel()
-		s := natsserver.Start(t, server.Options{TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()})
+		s := startServer(t, server.Options{TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()})
 		vanishBehindProxy(t, "tls://", s.Addr().String(), secure)
 	})
 	t.Run("handshake first", func(t *testing.T) {
 		t.Parallel()
-		s := natsserver.Start(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true})
+		s := startServer(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true})
 		vanishBehindProxy(t, "tls://", s.Addr().String(), secure, nats.TLSHandshakeFirst())
 	})
 	t.Run("the program's dialer does TLS", func(t *testing.T) {
 		t.Parallel()
-		s := natsserver.Start(t, server.Options{TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true, TLSTimeout: patience.Seconds()})
+		s := startServer(t, server.Options{TLSConfig: ca.Server("127.0.0.1"), TLSHandshakeFirst: true, TLSTimeout: patience.Seconds()})
 		dialer := skipsHandshake{tlsDialer{t.Context(), ca.Client()}}
 		vanishBehindProxy(t, "tls://", s.Addr().String(), nats.SetCustomDialer(dialer))
 	})
@@ -304,7 +302,7 @@ func TestTransports(t *testing.T) {
 		t.Run("WebSocket, "+scheme, func(t *testing.T) {
 			t.Parallel()
 			o.Host, o.Port = "127.0.0.1", server.RANDOM_PORT
-			s := natsserver.Start(t, server.Options{Websocket: o})
+			s := startServer(t, server.Options{Websocket: o})
 			_, address, _ := strings.Cut(s.PortsInfo(testenv.Patience).WebSocket[0], "://")
 			vanishBehindProxy(t, scheme, address, secure)
 		})
@@ -360,7 +358,7 @@ func vanish(t *testing.T, b *brokertest.Broker, r *record) {
 // With MaxReconnects, nats.go stops reconnecting. The error contains the remedy.
 func TestGivesUp(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	r := newRecord(t)
 	nc, err := natsConnect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{OnEvent: r.Add}))
 	if err != nil {
@@ -434,7 +432,7 @@ func testUserMissing(t *testing.T, before, after nats.Option) {
 // After most errors that a server reports, nats.go closes the connection, does not reconnect, and reports nothing.
 func TestClosedByServerError(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	nc, r := connect(t, b.URL())
 	if _, err := nc.SubscribeSync("orders.>.new"); err != nil {
 		t.Fatal(err)
@@ -447,7 +445,7 @@ func TestClosedByServerError(t *testing.T) {
 // If a program calls Close while the connection is lost, the event does not say that nats.go has stopped reconnecting.
 func TestClosedWithoutConnection(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	nc, r := connect(t, b.URL())
 	b.Kill(t)
 	r.await(connection.EventRetrying, 2)
@@ -461,7 +459,7 @@ func TestClosedWithoutConnection(t *testing.T) {
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
-	brokers := natstest.StartCluster(t, 3, natstest.Config{Config: brokertest.Config{DropPackets: true}})
+	brokers := startCluster(t, 3, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 	nc, r := connectWith(t, brokers[0].URL(), guard.Config{PausedWait: patience})
 	if _, err := nc.SubscribeSync("orders"); err != nil {
 		t.Fatal(err)

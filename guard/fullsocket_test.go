@@ -16,7 +16,6 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // unbuffered is a dialer for one connection without a send buffer. Between stop and resume, a write
@@ -77,7 +76,7 @@ func TestCallsTimeOutAtAFullSocket(t *testing.T) {
 	for _, name := range []string{"plain nats.go", "guard"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := natsserver.Start(t, server.Options{DisableShortFirstPing: true})
+			s := startServer(t, server.Options{})
 			dialer := new(unbuffered)
 			r := newRecord(t)
 			options := []nats.Option{

@@ -17,7 +17,7 @@ import (
 // brokers are the two brokers with which a guarded connection must work.
 var brokers = map[string]func(testing.TB, brokertest.Config) *brokertest.Broker{
 	"nats-server": func(t testing.TB, cfg brokertest.Config) *brokertest.Broker {
-		return natstest.Start(t, natstest.Config{Config: cfg})
+		return startBroker(t, natstest.Config{Config: cfg})
 	},
 	"vigil": func(t testing.TB, cfg brokertest.Config) *brokertest.Broker { return brokertest.Start(t, cfg) },
 }

@@ -76,6 +76,7 @@ func (f fakeJetStream) consume(t *testing.T, n int, handler jetstream.MessageHan
 
 // A silence as long as an election keeps the connection. A longer one closes it once, unless it has another cause.
 func TestSilentConsumers(t *testing.T) {
+	testenv.NeedAll(t)
 	requests := map[string]int{} // of each consumer
 	for name, tc := range map[string]struct {
 		fakeJetStream

@@ -70,11 +70,12 @@ func (n *numbers) await(t *testing.T, last int) {
 // publishing, pull, push and ordered consumers, a key-value watch, an object store, a service.
 // The test needs real time, because the kernel drops packets.
 func TestJetStreamContinues(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	cfg := brokertest.Config{DropPackets: dropsPackets}
 	t.Run("nats-server", func(t *testing.T) {
 		t.Parallel()
-		testJetStreamGoesOn(t, natstest.Start(t, natstest.Config{JetStream: true, Config: cfg}))
+		testJetStreamGoesOn(t, startBroker(t, natstest.Config{JetStream: true, Config: cfg}))
 	})
 	t.Run("vigil", func(t *testing.T) {
 		t.Parallel()
@@ -181,7 +182,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 // A consumer that repeatedly misses heartbeats gets a new connection.
 func TestDeafConsumer(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	nc, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never})
 	r.await(connection.EventConnected, 1)
 	told := guard.SpacedConsumerErrors(nc, nil)

@@ -20,7 +20,6 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -70,7 +69,7 @@ func TestPausedServerReadsLater(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	url, paused := startPausingServer(t, ca.Server("127.0.0.1"))
-	next := natsserver.Start(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()})
+	next := startServer(t, server.Options{TLS: true, TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: patience.Seconds()})
 	nc, r, allowOthers := connectAtHome(t, []string{url, next.ClientURL()}, func(o *nats.Options) error {
 		o.TLSConfig = ca.Client()
 		return nil
@@ -173,7 +172,7 @@ func TestDialersTLSSurvivesAPause(t *testing.T) {
 func holdOverfill(t *testing.T, method heartbeat.Method, flusherTimeout time.Duration) (*nats.Conn, *record, net.Conn) {
 	url, paused := startPausingServer(t, nil)
 	// While a server refuses the login, the guard keeps the stale connection, however long the publishing takes.
-	refusing := natsserver.Start(t, server.Options{Authorization: "secret"})
+	refusing := startServer(t, server.Options{Authorization: "secret"})
 	cfg := guard.Config{Heartbeat: method, PausedWait: patience}
 	nc, r := connectWith(t, url+","+refusing.ClientURL(), cfg, nats.DontRandomize(), nats.FlusherTimeout(flusherTimeout), nats.ReconnectBufSize(64<<20))
 	r.await(connection.EventConnected, 1)
@@ -191,6 +190,7 @@ func holdOverfill(t *testing.T, method heartbeat.Method, flusherTimeout time.Dur
 // The held messages do not fit into the socket. Close returns all the same. The server gets them when it continues, even
 // after a second silence.
 func TestCloseDoesNotWaitForAFullSocket(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	const published = overfill
 	silences := &silenceCounter{Method: quick}
@@ -311,7 +311,7 @@ func TestCloseCountsMessagesOfALateServer(t *testing.T) {
 func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
 	t.Parallel()
 	url, paused := startPausingServer(t, nil)
-	next := natsserver.Start(t, server.Options{})
+	next := startServer(t, server.Options{})
 	nc, r := connectWith(t, url+","+next.ClientURL(), guard.Config{Heartbeat: never}, nats.DontRandomize())
 	c := testenv.Await(t, "the login", paused)
 	defer c.Close()
@@ -333,8 +333,8 @@ func TestUnconfirmedIncludesTheLastWrite(t *testing.T) {
 	testenv.Must(t, c.(*net.TCPConn).CloseWrite())
 	publishing.Wait()
 	resumed := r.await(connection.EventResumed, 1)
-	testenv.Must(t, nc.Flush())
-	testenv.Must(t, nc.Flush()) // nats-server may answer a PING before it counts the messages of the same read
+	testenv.Must(t, nc.FlushTimeout(patience))
+	testenv.Must(t, nc.FlushTimeout(patience)) // nats-server may answer a PING before it counts the messages of the same read
 	varz := testenv.MustGet[*server.Varz](t)(next.Varz(nil))
 	if lost := published - varz.InMsgs; resumed.Unconfirmed.Messages != lost {
 		t.Errorf("%v unconfirmed, but the next server lacks %d messages", resumed.Unconfirmed, lost)

@@ -24,6 +24,7 @@ func startTLSCluster(t *testing.T, ca *pki.Authority, name string, n int, change
 	options := make([]server.Options, n)
 	for i := range options {
 		options[i].TLSConfig = ca.Server(name)
+		allowSlowLogins(&options[i])
 		change(i, &options[i])
 	}
 	return natsserver.StartCluster(t, options...)

@@ -11,18 +11,16 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // After a mistake with the options, nats.Connect returns an error with the remedy.
 func TestMisuse(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	for name, tc := range map[string]struct {
 		options []nats.Option
 		want    string
@@ -52,7 +50,7 @@ func TestMisuse(t *testing.T) {
 // A later option for the login replaces the callback with which the guard detects another dialer during Connect. Then
 // nats.ErrorHandler gets the error, and the health check shows a connection without a guard.
 func TestMisuseAfterLogin(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	told := make(chan error, 9)
 	nc, err := natsConnect(b.URL(), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told <- err }),
 		guard.Option(guard.Config{}), nats.SetCustomDialer(blind{}),
@@ -80,7 +78,7 @@ func TestLoginAfterTheGuard(t *testing.T) {
 		{&withToken, []nats.Option{nats.Token("secret"), nats.TokenHandler(func() string { return "secret" })}},
 	} {
 		tc.server.DontListen = true
-		s := natsserver.Start(t, *tc.server)
+		s := startServer(t, *tc.server)
 		for _, login := range tc.logins {
 			r := newRecord(t)
 			nc := testenv.MustGet[*nats.Conn](t)(natsConnect("", nats.InProcessServer(s), guard.Option(guard.Config{OnEvent: r.Add, Heartbeat: never}), login))
@@ -110,7 +108,7 @@ func (p pausing) Bound() time.Duration {
 // If nats.Options with a guard connect twice, the second Connect returns an error. The first connection is not
 // affected.
 func TestOptionsConnectTwice(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	p := pausing{never, make(chan struct{}, 1), make(chan struct{})}
 	r := newRecord(t)
 	options := nats.GetDefaultOptions()
@@ -151,7 +149,7 @@ func TestOptionsConnectTwice(t *testing.T) {
 // An attempt to connect may take as long as the options allow. It is shorter only after a loss, if there are other
 // servers to try.
 func TestTimeoutOfTheFirstDial(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	var given time.Duration
 	nc, err := natsConnect(b.URL(), nats.Dialer(&net.Dialer{Timeout: time.Hour, ControlContext: func(ctx context.Context, _, _ string, _ syscall.RawConn) error {
 		over, _ := ctx.Deadline()
@@ -169,7 +167,7 @@ func TestTimeoutOfTheFirstDial(t *testing.T) {
 
 // Options before guard.Option keep their effect.
 func TestOptionsBeforeTheGuard(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	told, dialled := make(chan struct{}), make(chan struct{}, 9)
 	nc, r := connect(t, b.URL(),
 		nats.ConnectHandler(func(*nats.Conn) { close(told) }),
@@ -188,7 +186,7 @@ func TestOptionsBeforeTheGuard(t *testing.T) {
 
 // With nats.RetryOnFailedConnect, nats.Connect returns no error. Then an event has it.
 func TestMisuseIsReported(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	r := newRecord(t)
 	nc, err := natsConnect(b.URL(), nats.RetryOnFailedConnect(true), guard.Option(guard.Config{OnEvent: r.Add}),
 		nats.ConnectHandler(func(*nats.Conn) {}))

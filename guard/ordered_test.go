@@ -50,7 +50,7 @@ func (c deadPlacementConn) Write(b []byte) (int, error) {
 func TestOrderedConsumerOnDeadServer(t *testing.T) {
 	testenv.NeedAll(t) // nats.go waits 10 s for the answer, and holds a lock that would stop virtual time
 	t.Parallel()
-	b, ctx := natstest.Start(t, natstest.Config{JetStream: true}), t.Context()
+	b, ctx := startBroker(t, natstest.Config{JetStream: true}), t.Context()
 	dialer := &deadPlacement{}
 	nc, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never}, nats.SetCustomDialer(dialer))
 	unanswered := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync(deadSubject + ".>"))

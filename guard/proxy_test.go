@@ -6,7 +6,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/fault"
@@ -18,7 +17,7 @@ import (
 // A proxy acknowledges data for a dead server. The guard does not wait for that server.
 func TestDeadServerBehindProxy(t *testing.T) {
 	t.Parallel()
-	first, second := natstest.Start(t), natstest.Start(t)
+	first, second := startBroker(t), startBroker(t)
 	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
 	defer proxy.Close()
 	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick, PausedWait: 10 * patience}, nats.DontRandomize())
@@ -32,7 +31,7 @@ func TestDeadServerBehindProxy(t *testing.T) {
 // While a connection through a proxy is stale, published messages are kept for the next connection.
 func TestPublishedBehindProxy(t *testing.T) {
 	t.Parallel()
-	first, second := natstest.Start(t), natstest.Start(t)
+	first, second := startBroker(t), startBroker(t)
 	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
 	defer proxy.Close()
 	// The receiver has no guard: on a busy machine, a quick heartbeat may leave the second server, too.

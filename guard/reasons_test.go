@@ -16,7 +16,6 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // gatedDialer fails until it is opened.
@@ -34,7 +33,7 @@ func (d *gatedDialer) Dial(network, address string) (net.Conn, error) {
 
 func TestRetryingHasTheLatestReason(t *testing.T) {
 	t.Parallel()
-	url := natsserver.Start(t, server.Options{Authorization: "true", AuthTimeout: patience.Seconds()}).ClientURL()
+	url := startServer(t, server.Options{Authorization: "true", AuthTimeout: patience.Seconds()}).ClientURL()
 	dialer := &gatedDialer{CustomDialer: new(net.Dialer)}
 	var isTokenRight atomic.Bool
 	nc, r := connectWith(t, url, guard.Config{Heartbeat: never},

@@ -13,7 +13,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -77,7 +76,7 @@ func (a *asked) Done() <-chan struct{} {
 // The guard relies on some undocumented behaviour of nats.go. This test checks it without the guard. If a release
 // changes it, the message names the part of the guard to check.
 func TestReliesOnNATSGo(t *testing.T) {
-	b := natstest.Start(t)
+	b := startBroker(t)
 	w := &wire{}
 	delays, told, logins := make(chan int, 9), make(chan error, 9), atomic.Int64{}
 	nc, err := natsConnect(b.URL(), nats.SetCustomDialer(w), nats.MaxReconnects(-1), nats.ReconnectWait(time.Hour),

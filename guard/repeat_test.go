@@ -43,7 +43,7 @@ func TestRepeatThroughFaults(t *testing.T) {
 	cfg := guard.Config{Heartbeat: quick, PausedWait: -1}
 	t.Run("TLS", func(t *testing.T) {
 		t.Parallel()
-		b, roots := natstest.StartCluster(t, 2, natstest.Config{Config: brokertest.Config{TLS: true}}), x509.NewCertPool()
+		b, roots := startCluster(t, 2, natstest.Config{Config: brokertest.Config{TLS: true}}), x509.NewCertPool()
 		roots.AddCert(b[0].CA())
 		roots.AddCert(b[1].CA())
 		nc, _ := connectWith(t, b[0].URL()+","+b[1].URL(), cfg, nats.DontRandomize(), nats.Secure(&tls.Config{RootCAs: roots}))
@@ -54,7 +54,7 @@ func TestRepeatThroughFaults(t *testing.T) {
 	})
 	t.Run("proxy", func(t *testing.T) {
 		t.Parallel()
-		b := natstest.StartCluster(t, 2)
+		b := startCluster(t, 2)
 		proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(b[0].URL(), "nats://"), nil }))
 		defer proxy.Close()
 		nc, _ := connectWith(t, proxy.Addr()+","+b[1].URL(), cfg, nats.DontRandomize())
@@ -65,7 +65,7 @@ func TestRepeatThroughFaults(t *testing.T) {
 	})
 	t.Run("another server keeps its share of a queue group", func(t *testing.T) {
 		t.Parallel()
-		b := natstest.StartCluster(t, 3)
+		b := startCluster(t, 3)
 		nc, r := connectWith(t, b[0].URL(), guard.Config{Heartbeat: never})
 		silent, _ := connectWith(t, b[1].URL(), guard.Config{Heartbeat: never})
 		worker, _ := connectWith(t, b[2].URL(), guard.Config{Heartbeat: never})

@@ -39,6 +39,7 @@ func connectInMemory(t *testing.T, b *brokertest.Broker, cfg guard.Config) (*nat
 
 // A consumer's heartbeats wait for large messages. That is no reason to close the connection.
 func TestConsumerOnSlowLink(t *testing.T) {
+	testenv.NeedAll(t)
 	for name, tc := range map[string]struct {
 		beat heartbeat.Method
 		size int
@@ -117,7 +118,7 @@ func TestSearchOnLongLink(t *testing.T) {
 	// It needs real time. nats.go holds its lock while it reconnects, and virtual time stops while a PING waits for that lock.
 	testenv.NeedLong(t)
 	const latency = 300 * time.Millisecond
-	b := natstest.Start(t)
+	b := startBroker(t)
 	b.Latency(t, latency)
 	nc, r := connectWith(t, "nats://127.0.0.1:4222", guard.Config{}, nats.SetCustomDialer(farDialer{inMemory{b}, 2 * latency}))
 	r.await(connection.EventConnected, 1)

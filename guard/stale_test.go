@@ -37,6 +37,7 @@ func serve(file string) error {
 	if err != nil {
 		return err
 	}
+	allowSlowLogins(o)
 	s, err := natsserver.Run(o)
 	if err != nil {
 		return err
@@ -157,7 +158,7 @@ func expect(t *testing.T, sub *nats.Subscription, n int) {
 // It has real sockets, so that one test of a healed cut includes the TCP data.
 func TestCutHeals(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	nc, r := connectQuick(t, b.URL())
 	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
@@ -176,7 +177,7 @@ func TestPausedServerOfCluster(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"waits": patience, "does not wait": -1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			brokers := natstest.StartCluster(t, 2)
+			brokers := startCluster(t, 2)
 			var beat heartbeat.Method = quick
 			if wait < 0 { // a false alarm would move the connection before the pause
 				beat = nil
@@ -209,7 +210,7 @@ func TestPausedServerOfCluster(t *testing.T) {
 func TestForgottenConnection(t *testing.T) {
 	t.Parallel()
 	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
-	b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
+	b := startBroker(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 	nc, r := connectQuick(t, b.URL(), nats.Name("shop"))
 	other := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL()))
 	defer other.Close()
@@ -282,7 +283,7 @@ func TestEndedWhileStale(t *testing.T) {
 // A list of options may serve several connections.
 func TestOneListOfOptions(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
+	b := startBroker(t)
 	options := []nats.Option{nats.Name("shop"), guard.Option(guard.Config{})}
 	for range 2 {
 		nc := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL(), options...))

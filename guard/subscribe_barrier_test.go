@@ -9,13 +9,12 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // Each barrier runs after the messages before it. The handler blocks until all are queued.
 func TestBarrierWaitsForHandler(t *testing.T) {
 	t.Parallel()
-	url := natsserver.Start(t, server.Options{}).ClientURL()
+	url := startServer(t, server.Options{}).ClientURL()
 	for _, isGuarded := range []bool{false, true} {
 		nc, _ := connectWith(t, url, guard.Config{Heartbeat: never})
 		var handled atomic.Int64
@@ -51,7 +50,7 @@ func TestBarrierWaitsForHandler(t *testing.T) {
 
 func TestBarrierRunsAfterUnsubscribe(t *testing.T) {
 	t.Parallel()
-	nc, _ := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
+	nc, _ := connectWith(t, startServer(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
 	proceed, passed := make(chan struct{}), make(chan struct{})
 	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) { <-proceed }))
 	publishNumbers(t, nc, 10)
@@ -64,7 +63,7 @@ func TestBarrierRunsAfterUnsubscribe(t *testing.T) {
 
 func TestBlockedBarrierDoesNotStopChannel(t *testing.T) {
 	t.Parallel()
-	nc, _ := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
+	nc, _ := connectWith(t, startServer(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
 	messages := make(chan *nats.Msg, 1)
 	testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "numbers", messages))
 	testenv.Must(t, nc.Barrier(func() { <-t.Context().Done() }))

@@ -13,7 +13,6 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // These tests have one server. Those with a cluster are in integration/twoservers.
@@ -28,7 +27,7 @@ func publishNumbers(t *testing.T, nc *nats.Conn, n int) {
 
 func TestSubscribeErrors(t *testing.T) {
 	t.Parallel()
-	url, ignore := natsserver.Start(t, server.Options{}).ClientURL(), func(*nats.Msg) {}
+	url, ignore := startServer(t, server.Options{}).ClientURL(), func(*nats.Msg) {}
 	plain := testenv.MustGet[*nats.Conn](t)(natsConnect(url))
 	defer plain.Close()
 	if _, err := guard.Subscribe(plain, "a", ignore); err == nil || !strings.Contains(err.Error(), "guard.Option") {
@@ -47,9 +46,21 @@ func TestSubscribeErrors(t *testing.T) {
 	}
 }
 
+// Subject returns the subject with its wildcard, also after the subscription has ended.
+func TestSubscriptionSubject(t *testing.T) {
+	t.Parallel()
+	nc, _ := connectWith(t, startServer(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
+	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "orders.*", func(*nats.Msg) {}))
+	before := sub.Subject()
+	testenv.Must(t, sub.Unsubscribe())
+	if after := sub.Subject(); before != "orders.*" || after != before {
+		t.Errorf("the subject is %q, and %q after Unsubscribe", before, after)
+	}
+}
+
 func TestSubscriptionEnds(t *testing.T) {
 	t.Parallel()
-	url := natsserver.Start(t, server.Options{}).ClientURL()
+	url := startServer(t, server.Options{}).ClientURL()
 	for _, c := range []struct {
 		name string
 		end  func(*nats.Conn, *guard.Subscription) error
@@ -96,7 +107,7 @@ func TestSubscriptionEnds(t *testing.T) {
 
 func TestSlowSubscription(t *testing.T) {
 	t.Parallel()
-	url := natsserver.Start(t, server.Options{}).ClientURL()
+	url := startServer(t, server.Options{}).ClientURL()
 	for _, hasChannel := range []bool{false, true} {
 		var reports atomic.Int64
 		nc, _ := connectWith(t, url, guard.Config{Heartbeat: never}, nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {
@@ -125,7 +136,7 @@ func TestErrorHandlerSeesCounts(t *testing.T) {
 	t.Parallel()
 	reported, proceed := make(chan *nats.Subscription, 1), make(chan struct{})
 	defer close(proceed)
-	nc, _ := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never},
+	nc, _ := connectWith(t, startServer(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never},
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, _ error) { reported <- sub }))
 	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) { <-proceed }))
 	testenv.Must(t, sub.SetPendingLimits(-1, 20))
@@ -142,7 +153,7 @@ func TestNoSearchWithoutSecondServer(t *testing.T) {
 	t.Parallel()
 	for cluster, want := range map[string]error{"edge": connection.ErrNoCluster, "in-process": connection.ErrNoSecondServer} {
 		// A single leaf node sends its own name as that of the cluster.
-		s := natsserver.Start(t, server.Options{ServerName: "edge", Cluster: server.ClusterOpts{Name: cluster, Host: "127.0.0.1", Port: -1}})
+		s := startServer(t, server.Options{ServerName: "edge", Cluster: server.ClusterOpts{Name: cluster, Host: "127.0.0.1", Port: -1}})
 		var options []nats.Option
 		if cluster == "in-process" {
 			options = append(options, nats.InProcessServer(s))
@@ -160,7 +171,7 @@ func TestNoSearchWithoutSecondServer(t *testing.T) {
 
 func TestHeadersCountAsPending(t *testing.T) {
 	t.Parallel()
-	nc, _ := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never},
+	nc, _ := connectWith(t, startServer(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never},
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	proceed := make(chan struct{})
 	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) { <-proceed }))
@@ -178,7 +189,7 @@ func TestHeadersCountAsPending(t *testing.T) {
 
 func TestSubscribeWithUnknownRelease(t *testing.T) {
 	guard.SimulateUnknownRelease(t)
-	nc, events := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
+	nc, events := connectWith(t, startServer(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
 	messages := make(chan *nats.Msg, 2)
 	withHandler := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(m *nats.Msg) { messages <- m }))
 	withChannel := testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "numbers", messages))

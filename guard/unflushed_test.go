@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
@@ -50,7 +51,7 @@ func (c *lateConn) Read(b []byte) (int, error) {
 func TestUnflushed(t *testing.T) {
 	t.Parallel()
 	const timeout = testenv.Patience
-	b := natstest.Start(t)
+	b := natstest.Start(t, natstest.Config{Server: func(o *server.Options) { o.DisableShortFirstPing = true }}) // it could fail a slow login
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -3,6 +3,8 @@ package transport
 import (
 	"net"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // endless is a transport that always has data to read, and accepts all writes.
@@ -30,6 +32,7 @@ func BenchmarkConn(b *testing.B) {
 }
 
 func TestConnAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	c := newEndless()
 	buf := make([]byte, 1000)
 	if n := testing.AllocsPerRun(1000, func() {
