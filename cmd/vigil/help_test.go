@@ -3,8 +3,6 @@ package main
 import (
 	"strings"
 	"testing"
-
-	"vigil/internal/programs/cli"
 )
 
 // The help begins with the problem and the commands. The details follow, and only in the help of the program itself.
@@ -27,15 +25,5 @@ func TestHelpOrder(t *testing.T) {
 	}
 	if text := help("sub", "--help"); strings.Contains(text, problem) || !strings.Contains(text, "--within") {
 		t.Errorf("vigil sub --help:\n%s", text)
-	}
-}
-
-func TestMistypedCommand(t *testing.T) {
-	for line, want := range map[string]string{"docter --json orders": "doctor", "context ad": "add"} {
-		p := start(t, nil, "", strings.Fields(line)...)
-		<-p.ended
-		if p.status != cli.Usage || !strings.Contains(p.stderr.String(), "did you mean "+want+"?") {
-			t.Errorf("vigil %s: status %d, %s", line, p.status, p.stderr)
-		}
 	}
 }

@@ -194,6 +194,7 @@ func (c *caller) get(path string) string {
 
 // A client survives a crash of its broker. The test uses only HTTP.
 func TestIncident(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	c := newCaller(t)
 	var broker brokerResult

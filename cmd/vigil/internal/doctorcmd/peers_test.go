@@ -1,3 +1,5 @@
+//go:build slow
+
 package doctorcmd
 
 import (
@@ -75,7 +77,6 @@ func TestDoctorTracesAtPeers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if name == "silent" {
-				testenv.NeedAll(t) // the doctor waits for n1
 			}
 			users := accounts(`{user: doc, password: "a,b"}`, "")
 			n1, n2 := startPairWith(t, tc.n1+users, tc.n2+users)
@@ -178,7 +179,6 @@ func TestDoctorUntracedServer(t *testing.T) {
 
 // A failed address gets a login for the next report, and more than a fifth of the timeout.
 func TestDoctorWaitsForPeer(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
 	address := fmt.Sprint("127.0.0.1:", testenv.Port(t))

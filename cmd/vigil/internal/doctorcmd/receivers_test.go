@@ -1,3 +1,5 @@
+//go:build slow
+
 package doctorcmd
 
 import (
@@ -129,7 +131,6 @@ func TestDoctorQueueDenialInJWT(t *testing.T) {
 }
 
 func TestDoctorRefusedJSZ(t *testing.T) {
-	testenv.NeedAll(t) // seconds of CPU time
 	t.Parallel()
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{jetstream.New(jetstream.Config{})}})
 	testenv.Must(t, err)
@@ -175,7 +176,6 @@ func TestDoctorHiddenReceivers(t *testing.T) {
 
 // The subscriber to $JS.> prevents "no responders" for the list of streams, and a wildcard prevents the trace.
 func TestDoctorBrokerWithoutJetStream(t *testing.T) {
-	testenv.NeedAll(t) // the doctor waits for that list
 	t.Parallel()
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
 	testenv.Must(t, err)

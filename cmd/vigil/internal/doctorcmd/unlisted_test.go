@@ -1,3 +1,5 @@
+//go:build slow
+
 package doctorcmd
 
 import (
@@ -43,7 +45,6 @@ const (
 )
 
 func TestDoctorUnannouncedPeer(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
 	n1, n2 := startPair(t, "no_advertise: true, "+onlyPublic, "no_advertise: true")
@@ -61,7 +62,6 @@ func TestDoctorUnannouncedPeer(t *testing.T) {
 
 // Two servers answer. Only its announced address shows the third one.
 func TestDoctorUnreachablePeer(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	natsserver.Need(t, "2.11", "a trace")
 	n1, n2 := startPairWith(t, accounts("", ""), accounts("", ""))
@@ -87,7 +87,6 @@ func startLeaf(t *testing.T, permissions string) (hub, leaf *server.Server) {
 }
 
 func TestDoctorUnlistedLeaf(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	natsserver.Need(t, "2.15", "a list of all clients that includes the leaf connections")
 	hub, leaf := startLeaf(t, `publish: ["public.*", "_INBOX.>"], subscribe: ["public.*", "_INBOX.>"]`)
@@ -115,7 +114,6 @@ func TestDoctorUnlistedLeaf(t *testing.T) {
 }
 
 func TestDoctorLeafOfBrokers(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	start := func(cfg broker.Config) (*broker.Broker, *nats.Conn) {
 		cfg.Host, cfg.Port = "127.0.0.1", broker.RandomPort

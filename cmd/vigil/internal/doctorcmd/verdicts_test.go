@@ -1,3 +1,5 @@
+//go:build slow
+
 package doctorcmd
 
 import (
@@ -153,7 +155,7 @@ func TestDoctorPartitionInStream(t *testing.T) {
 // The verdict is OK if and only if a message from n1 reaches the subscriber at n2.
 func TestDoctorRoutePermissions(t *testing.T) {
 	t.Parallel()
-	for i, tc := range []struct{ n1, n2, entry string }{
+	for _, tc := range []struct{ n1, n2, entry string }{
 		{`export: {deny: "jobs.a"}`, "", "jobs.a"},
 		{`import: {deny: "jobs.a"}`, `export: {deny: "jobs.a"}`, "jobs.a w"},
 		{"", "", "jobs.a"},
@@ -177,7 +179,7 @@ func TestDoctorRoutePermissions(t *testing.T) {
 			}
 			expect(t, "jobs.a", monitor(n1, n2), status, want)
 			expect(t, "jobs.a", monitor(n2), status, want)
-			if (i < 2 || testenv.All()) && natsserver.AtLeast("2.11") {
+			if natsserver.AtLeast("2.11") {
 				expect(t, "jobs.a", as("sys", n1), status, want)
 				expectOfPair(t, watch(t, "jobs.a", as("app", n1)), status, want)
 				expectOfPair(t, watch(t, "jobs.a", as("app", n2)), status, want)
@@ -203,7 +205,7 @@ func TestDoctorSplitCluster(t *testing.T) {
 		r := next()
 		return r.Status == unknown && strings.Contains(r.Summary, "their route is open")
 	})
-	if natsserver.AtLeast("2.11") && testenv.All() { // the doctor waits for n2
+	if natsserver.AtLeast("2.11") { // the doctor waits for n2
 		expect(t, "both", as("app", n1), unknown, "n1 also passes the messages to n2, which has not answered")
 	}
 

@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"bufio"
@@ -10,30 +12,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/testsupport/testenv"
 )
-
-// programEnv makes the test binary run the vigil program.
-const programEnv = "VIGIL_TEST_PROGRAM"
-
-func TestMain(m *testing.M) {
-	if os.Getenv(programEnv) != "" {
-		if slices.Contains(os.Args, "lesson") { // see withLongHeartbeat
-			connect.AttemptTimeout = patience
-		}
-		main()
-	}
-	testenv.SideBySide(16)
-	os.Exit(m.Run())
-}
 
 // brokerProcess is a running vigil broker.
 type brokerProcess struct {
@@ -83,8 +69,7 @@ const patience = testenv.Patience
 
 func runBroker(t *testing.T, args ...string) *brokerProcess {
 	t.Helper()
-	r := &brokerProcess{errors: capture{written: make(chan struct{}, 1)}, cmd: exec.Command(os.Args[0], append([]string{"broker"}, args...)...)}
-	r.cmd.Env = append(os.Environ(), programEnv+"=1")
+	r := &brokerProcess{errors: capture{written: make(chan struct{}, 1)}, cmd: exec.Command(program(t), append([]string{"broker"}, args...)...)}
 	r.cmd.Stderr = &r.errors
 	out, err := r.cmd.StdoutPipe()
 	if err != nil {
@@ -144,7 +129,7 @@ func TestBrokerStopsBySignal(t *testing.T) {
 				t.Errorf("pid file %q, want %q", got, want)
 			}
 			var ports struct{ NATS, Monitoring []string }
-			name := fmt.Sprintf("%s_%d.ports", filepath.Base(os.Args[0]), r.cmd.Process.Pid)
+			name := fmt.Sprintf("%s_%d.ports", filepath.Base(program(t)), r.cmd.Process.Pid)
 			if err := json.Unmarshal([]byte(read(t, filepath.Join(dir, name))), &ports); err != nil {
 				t.Fatal(err)
 			}
@@ -204,8 +189,7 @@ func TestBrokerFails(t *testing.T) {
 // runProgram runs the program, checks its exit status and returns its output.
 func runProgram(t *testing.T, status int, args ...string) string {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], args...)
-	cmd.Env = append(os.Environ(), programEnv+"=1")
+	cmd := exec.Command(program(t), args...)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState.ExitCode() != status {
 		t.Errorf("%q: exited with %v, printed %q, want status %d", args, err, out, status)

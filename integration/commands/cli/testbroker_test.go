@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"bufio"
@@ -6,7 +8,6 @@ import (
 	"crypto/x509"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -23,8 +24,7 @@ import (
 // logs anything except refused logins.
 func runTestBroker(t *testing.T, args ...string) (broker, control string) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], append([]string{"test-broker", "--control", "127.0.0.1:0"}, args...)...)
-	cmd.Env = append(os.Environ(), programEnv+"=1")
+	cmd := exec.Command(program(t), append([]string{"test-broker", "--control", "127.0.0.1:0"}, args...)...)
 	var complaint strings.Builder
 	cmd.Stderr = &complaint
 	out, err := cmd.StdoutPipe()
@@ -117,7 +117,7 @@ func TestCommandsOfThePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands := 0
-	for line := range strings.Lines(read(t, "../../docs/test-kit.md") + otherCommands) {
+	for line := range strings.Lines(read(t, "../../../docs/test-kit.md") + otherCommands) {
 		command, ok := strings.CutPrefix(strings.TrimSpace(line), "curl ")
 		if !ok {
 			continue
@@ -213,8 +213,7 @@ func TestTestBrokerFails(t *testing.T) {
 func TestTestBrokerRefusesEmptyLogin(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{{"--user", "ann", "--pass", ""}, {"--auth", ""}, {"--user", "", "--pass", "x"}, {"--user", "ann"}} {
-		cmd := exec.Command(os.Args[0], append([]string{"test-broker", "--control", "127.0.0.1:0"}, args...)...)
-		cmd.Env = append(os.Environ(), programEnv+"=1")
+		cmd := exec.Command(program(t), append([]string{"test-broker", "--control", "127.0.0.1:0"}, args...)...)
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "is empty") {
 			t.Errorf("%q: %v, printed %q", args, err, out)
 		}
@@ -223,8 +222,7 @@ func TestTestBrokerRefusesEmptyLogin(t *testing.T) {
 
 func TestTestBrokerByHand(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command(os.Args[0], "test-broker", "--by_hand", "--port", "0")
-	cmd.Env = append(os.Environ(), programEnv+"=1")
+	cmd := exec.Command(program(t), "test-broker", "--by_hand", "--port", "0")
 	keyboard := testenv.MustGet[io.WriteCloser](t)(cmd.StdinPipe())
 	urls := bufio.NewReader(testenv.MustGet[io.ReadCloser](t)(cmd.StdoutPipe()))
 	prompts := bufio.NewReader(testenv.MustGet[io.ReadCloser](t)(cmd.StderrPipe()))

@@ -1,6 +1,6 @@
-//go:build unix
+//go:build slow && unix
 
-package main
+package cli_test
 
 import (
 	"errors"
@@ -35,7 +35,7 @@ func startNodeExample(t *testing.T, address string) nodeExample {
 		t.Skip("UNSUPPORTED: ", err)
 	}
 	testenv.Must(t, err)
-	source := testenv.MustGet[[]byte](t)(os.ReadFile("../../examples/node/main.mjs"))
+	source := testenv.MustGet[[]byte](t)(os.ReadFile("../../../examples/node/main.mjs"))
 	notYetProxy := testenv.MustGet[net.Listener](t)(net.Listen("tcp", address))
 	testenv.Must(t, notYetProxy.(*net.TCPListener).SetDeadline(time.Now().Add(testenv.Patience)))
 

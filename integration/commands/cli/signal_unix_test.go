@@ -1,6 +1,6 @@
-//go:build unix
+//go:build slow && unix
 
-package main
+package cli_test
 
 import (
 	"io"
@@ -67,7 +67,6 @@ func TestBrokerStopsWithABacklog(t *testing.T) {
 		r.wantStopped(t, "")
 	})
 	t.Run("frozen", func(t *testing.T) {
-		testenv.NeedAll(t)
 		r, _ := begin(t)
 		testenv.Must(t, r.cmd.Wait())
 		r.errors.awaitText(t, "output dropped")

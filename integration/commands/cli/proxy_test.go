@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"encoding/json"
@@ -14,7 +16,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
@@ -65,7 +66,7 @@ func TestProxyLogsALoss(t *testing.T) {
 func TestProxyPrintsJSONAndWarns(t *testing.T) {
 	t.Parallel()
 	p, line := startProxy(t, nil, "-s", natsserver.Start(t, server.Options{}).ClientURL(), "--json", "--listen", "0.0.0.0:0")
-	var listening output.Record
+	var listening record
 	testenv.Must(t, json.Unmarshal([]byte(line), &listening))
 	if listening.Type != "listening" || !strings.HasPrefix(listening.Server, "nats://127.0.0.1:") {
 		t.Fatalf("printed %s", line)
@@ -113,8 +114,8 @@ func TestProxyCheck(t *testing.T) {
 		t.Errorf("got %q, want %q", stdout, want)
 	}
 	stdout, _ = run(t, 1, "proxy", "--check", "--json", "-s", down)
-	var record output.Record
-	if err := json.Unmarshal([]byte(stdout), &record); err != nil || record.Server != down || record.Error == "" {
+	var result record
+	if err := json.Unmarshal([]byte(stdout), &result); err != nil || result.Server != down || result.Error == "" {
 		t.Errorf("got %q: %v", stdout, err)
 	}
 }

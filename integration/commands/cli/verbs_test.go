@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"bufio"
@@ -25,7 +27,6 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
-	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/programs/cli"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
@@ -74,8 +75,8 @@ func startWith(t *testing.T, attributes *syscall.SysProcAttr, env []string, stdi
 	t.Helper()
 	args = withLongHeartbeat(args)
 	newWords := func() *capture { return &capture{written: make(chan struct{}, 1)} }
-	c := &process{cmd: exec.Command(os.Args[0], args...), stdout: newWords(), stderr: newWords(), ended: make(chan struct{})}
-	c.cmd.Env = append([]string{programEnv + "=1", "PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
+	c := &process{cmd: exec.Command(program(t), args...), stdout: newWords(), stderr: newWords(), ended: make(chan struct{})}
+	c.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
 	c.cmd.SysProcAttr = attributes
 	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = stdin, c.stdout, c.stderr
 	if err := c.cmd.Start(); err != nil {
@@ -243,7 +244,7 @@ func TestReqAndReply(t *testing.T) {
 		c.wantStatus(t, 0)
 		lines := strings.Split(c.stdout.String(), "\n")
 		for i, want := range []string{"one", "two"} {
-			var r output.Record
+			var r record
 			if err := json.Unmarshal([]byte(lines[i]), &r); err != nil || r.Type != "reply" || r.Data == nil || *r.Data != want || r.RTT == nil || *r.RTT <= 0 {
 				t.Errorf("%s: %v", lines[i], err)
 			}
@@ -317,7 +318,7 @@ func TestPing(t *testing.T) {
 		stdout, _ = run(t, 0, "ping", "-s", url, "-c", "2", "-i", "0s", "--json")
 		var got []string
 		for line := range strings.Lines(stdout) {
-			var r output.Record
+			var r record
 			if err := json.Unmarshal([]byte(line), &r); err != nil || r.State != "connected" || r.Server != url {
 				t.Errorf("%s: %v", line, err)
 			}

@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"fmt"
@@ -20,7 +22,6 @@ import (
 
 // The messages reach their subscribers through imports, a mapping and a gateway of nats-server.
 func TestDoctorFollowsMessages(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	startCluster := func(name string, remotes ...*server.RemoteGatewayOpts) *server.Server {
 		file := filepath.Join(t.TempDir(), "nats.conf")

@@ -1,6 +1,6 @@
-//go:build unix
+//go:build slow && unix
 
-package main
+package cli_test
 
 import (
 	"path/filepath"

@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"fmt"
@@ -72,7 +74,7 @@ func TestPortsFileHasWebSocket(t *testing.T) {
 	r.errors.awaitText(t, "Server is ready")
 	_, rest, _ := strings.Cut(r.errors.String(), "websocket: ")
 	url, _, _ := strings.Cut(rest, "\n")
-	got := read(t, filepath.Join(dir, fmt.Sprintf("%s_%d.ports", filepath.Base(os.Args[0]), r.cmd.Process.Pid)))
+	got := read(t, filepath.Join(dir, fmt.Sprintf("%s_%d.ports", filepath.Base(program(t)), r.cmd.Process.Pid)))
 	if want := fmt.Sprintf(`{"nats":[%q],"websocket":[%q]}`, r.url, url); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

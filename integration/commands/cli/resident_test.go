@@ -1,4 +1,6 @@
-package main
+//go:build slow
+
+package cli_test
 
 import (
 	"bufio"
@@ -33,7 +35,6 @@ func (r *brokerProcess) resident(t *testing.T) int {
 // The system gets the memory of ended subscriptions and clients back within seconds, even if the
 // broker is idle.
 func TestMemoryComesBack(t *testing.T) {
-	testenv.NeedAll(t)
 	if testenv.Race {
 		t.Skip("the race detector has memory of its own")
 	}
