@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // randomConfig returns a valid Config with times from a few milliseconds to minutes.
@@ -175,6 +177,7 @@ func TestClockThatWasNotSet(t *testing.T) {
 }
 
 func TestNothingAllocates(t *testing.T) {
+	testenv.NeedAll(t)
 	d := NewSchedule(Default(), epoch)
 	now := epoch
 	if n := testing.AllocsPerRun(1000, func() {

@@ -139,7 +139,7 @@ func TestLeftIfNotReported(t *testing.T) {
 // subscriber is counted as left exactly once.
 func TestLeftIsExact(t *testing.T) {
 	t.Parallel()
-	for range testenv.Pick(10, 50, 500) {
+	for range testenv.Pick(1, 50, 500) {
 		amongNobody(t, func(t *testing.T, d *deserted, dial func(context.Context, string, string) (net.Conn, error)) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()

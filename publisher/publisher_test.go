@@ -228,6 +228,7 @@ func TestCloseReturnsUnsentMessages(t *testing.T) {
 }
 
 func TestPublishAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	if testenv.Race {
 		t.Skip("the race detector empties pools at random")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -106,6 +107,7 @@ func TestTooManyReplies(t *testing.T) {
 
 // The queue of replies is limited in bytes, including headers.
 func TestRepliesAreLimitedInBytes(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	for name, m := range map[string]*publisher.Msg{
 		"data":    {Data: make([]byte, 60_000)},

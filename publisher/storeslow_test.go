@@ -92,6 +92,7 @@ func (s *slowStream) run(t *testing.T, cfg publisher.Config, test func(ctx conte
 }
 
 func TestStoreOverASlowPath(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		stream              *slowStream

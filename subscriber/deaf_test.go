@@ -15,8 +15,9 @@ import (
 // If messages are published faster than the connection to the subscriber can carry them, they are queued. All
 // queued messages that are lost with the broker are within the deaf window.
 func TestMissedOnASlowConnection(t *testing.T) {
+	testenv.NeedAll(t)
 	// Not parallel: virtual time advances only after each goroutine has run, which is slow among other tests.
-	longest, percent := testenv.Pick(2*time.Second, 8*time.Second, 8*time.Second), testenv.Pick[time.Duration](300, 200, 150)
+	longest, percent := 8*time.Second, testenv.Pick[time.Duration](200, 200, 150)
 	for _, every := range []time.Duration{5 * time.Millisecond, 8 * time.Millisecond, 20 * time.Millisecond} {
 		for after := 50 * time.Millisecond; after < longest; after = after*percent/100 + 10*time.Millisecond {
 			virtualtime.Test(t, func(t *testing.T) { missOnASlowWay(t, every, after, true) })

@@ -57,6 +57,7 @@ func isRefusedLine(err error) bool {
 
 // Only subscriptions whose subject is too long for the broker are refused, each with an error. The others continue.
 func TestLongSubjects(t *testing.T) {
+	testenv.NeedAll(t)
 	lines(t, func(t *testing.T, url string, limit int) {
 		ev := new(eventlog.Log)
 		sub := connect(t, url, subscriber.Config{OnEvent: ev.Add})
@@ -109,7 +110,10 @@ func TestLongSubjects(t *testing.T) {
 
 // A subscription with Replay respects the limits of a server, an account, a stream or an existing consumer, or it
 // returns an error that names the limit.
-func TestReplayLimits(t *testing.T) { keepers(t, replayLimits) }
+func TestReplayLimits(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayLimits)
+}
 
 func replayLimits(t *testing.T, keep keeper) {
 	if testenv.Race && strings.HasSuffix(t.Name(), "nats-server") {

@@ -107,6 +107,7 @@ func takeInOrder(t *testing.T, s *subscriber.Subscription, n int, limit time.Dur
 
 // Each message crosses the link once, and the link is seldom idle.
 func TestReplayOverASlowPath(t *testing.T) {
+	testenv.NeedAll(t)
 	for _, tc := range []struct {
 		name          string
 		rate, n, size int

@@ -223,7 +223,10 @@ func replayStartsWithNewMessages(t *testing.T, keep keeper) {
 
 // The server is restarted twice. Messages that are stored while the subscriber has no connection arrive as well, and
 // are counted.
-func TestReplayContinuesAfterLoss(t *testing.T) { keepers(t, replayContinuesAfterLoss) }
+func TestReplayContinuesAfterLoss(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayContinuesAfterLoss)
+}
 
 func replayContinuesAfterLoss(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
@@ -288,7 +291,10 @@ func replayWithoutStream(t *testing.T, keep keeper) {
 }
 
 // The stream changes in different ways while the subscriber has no connection.
-func TestReplayFindsAnotherStream(t *testing.T) { keepers(t, replayFindsAnotherStream) }
+func TestReplayFindsAnotherStream(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayFindsAnotherStream)
+}
 
 func replayFindsAnotherStream(t *testing.T, keep keeper) {
 	for _, c := range []struct {
@@ -371,7 +377,10 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 
 // The consumer is deleted while a loop handles a message. Or the whole stream is deleted, and
 // created again. The loop continues.
-func TestReplayWithoutItsConsumer(t *testing.T) { keepers(t, replayWithoutItsConsumer) }
+func TestReplayWithoutItsConsumer(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayWithoutItsConsumer)
+}
 
 func replayWithoutItsConsumer(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
@@ -487,7 +496,10 @@ func replayOfSeveralSubjects(t *testing.T, keep keeper) {
 }
 
 // A program that is started again continues after the last message that it had handled.
-func TestReplayDurable(t *testing.T) { keepers(t, replayDurable) }
+func TestReplayDurable(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayDurable)
+}
 
 func replayDurable(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
@@ -574,7 +586,10 @@ func TestReplayNeedsPermissions(t *testing.T) {
 
 // A slow loop requests no more messages than its queue can hold, misses none, and does not delay other subscriptions.
 // That is also true if a message is larger than the queue.
-func TestReplayWaitsForSlowLoops(t *testing.T) { keepers(t, replayWaitsForSlowLoops) }
+func TestReplayWaitsForSlowLoops(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayWaitsForSlowLoops)
+}
 
 func replayWaitsForSlowLoops(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
@@ -630,7 +645,10 @@ func replayWaitsForSlowLoops(t *testing.T, keep keeper) {
 }
 
 // A stream with limits drops messages before a slow loop has received them. They are counted.
-func TestReplayCountsDroppedMessages(t *testing.T) { keepers(t, replayCountsDroppedMessages) }
+func TestReplayCountsDroppedMessages(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayCountsDroppedMessages)
+}
 
 func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 	for _, c := range []struct {
@@ -685,7 +703,10 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 
 // A subscription was made without a connection, and then finds no stream. If a stream is created later, it has only
 // later messages, and the subscription gets all of them.
-func TestReplayWaitsForAStream(t *testing.T) { keepers(t, replayWaitsForAStream) }
+func TestReplayWaitsForAStream(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayWaitsForAStream)
+}
 
 func replayWaitsForAStream(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
@@ -765,7 +786,10 @@ func TestReplayInADomain(t *testing.T) {
 
 // The only reader of a durable consumer prefetches messages. The connection is lost, and other readers come and go. Each
 // message is handled once, in order, one at a time.
-func TestReplayPrefetches(t *testing.T) { keepers(t, replayPrefetches) }
+func TestReplayPrefetches(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, replayPrefetches)
+}
 
 func replayPrefetches(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)

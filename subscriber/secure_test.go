@@ -206,6 +206,7 @@ var secrets = regexp.MustCompile(`s3cret|\bSUA|\beyJ`)
 // messages in both directions. A wrong one ends with an error that names the
 // thing to check. No error or event contains a secret.
 func TestSecureServers(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	for _, tc := range secureServers(t) {
 		t.Run(tc.name, func(t *testing.T) {

@@ -195,6 +195,7 @@ func TestSharedPermissions(t *testing.T) {
 }
 
 func TestForwardingAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	pub := from(t, connect(t, urlOf(natsserver.Start(t, server.Options{})), subscriber.Config{}))
 	ctx, m := within(t), &subscriber.Msg{Subject: "orders", Data: []byte("3 apples")}
 	n := testing.AllocsPerRun(1000, func() {

@@ -93,6 +93,7 @@ func inUse() int64 {
 // A subscriber that never reads uses only the configured memory. Every
 // message that it missed is counted.
 func TestHostileConsumer(t *testing.T) {
+	testenv.NeedAll(t)
 	// Not parallel to other tests: it measures the memory of the process.
 	b := natsserver.Start(t, server.Options{})
 	for name, opt := range map[string]subscriber.Option{
@@ -105,7 +106,7 @@ func TestHostileConsumer(t *testing.T) {
 			flush(t, sub)
 			pub := connectPublisher(t, urlOf(b), publisher.Config{})
 			data := strings.Repeat("x", 1024)
-			n := testenv.Pick[int64](16_000, 50_000, 50_000) // at least twice the 8 MiB that are allowed below
+			n := int64(50_000) // at least twice the 8 MiB that are allowed below
 			before := inUse()
 			ctx := within(t)
 			for range n {

@@ -96,6 +96,7 @@ func relay(t *testing.T, to string, loss float64, enough int64) (addr string, cu
 // On real sockets that lose a fifth of the datagrams each way, a peer is alive while it answers,
 // and is detected when it is dead.
 func TestLoopbackWithLoss(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	addr, _ := serve(t, Responder{})
 	lossy, cut := relay(t, addr, 0.2, 40)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 
@@ -21,6 +22,7 @@ func connectTCP(t testing.TB) *Client {
 }
 
 func TestPublishAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	cl := connectTCP(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -45,6 +47,7 @@ func TestPublishAllocatesNothing(t *testing.T) {
 }
 
 func TestReceiveAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	c, stream := readerWithStream(t)
 	if n := testing.AllocsPerRun(50, func() { feed(t, c, stream) }); n > 0 {
 		t.Errorf("%v allocations for a read of %d bytes", n, len(stream))

@@ -12,12 +12,14 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/humantime"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // When a host is back, the client connects with the next new SYN, and does not wait until the kernel repeats an old
 // one.
 func TestReconnectsSoonWhenTheHostIsBack(t *testing.T) {
+	testenv.NeedAll(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
@@ -98,6 +99,7 @@ func TestBadStreams(t *testing.T) {
 }
 
 func TestManyErrorsAreLimited(t *testing.T) {
+	testenv.NeedAll(t)
 	bubble(t, Config{}, func(r *rig) {
 		r.peer.conn(0).send(strings.Repeat("-ERR 'Invalid Subject'\r\n", 10_000))
 		r.peer.conn(0).nc.Close()

@@ -13,6 +13,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/humantime"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestDetectionTimeWhenIdle(t *testing.T) {
@@ -133,6 +134,7 @@ func TestAnyDataIsASignOfLife(t *testing.T) {
 // A broker sends data in time, but never a PONG. In the end the client closes the
 // connection, since its queues must not grow without limit.
 func TestUnansweredPingsAreLimited(t *testing.T) {
+	testenv.NeedAll(t)
 	bubble(t, Config{}, func(r *rig) {
 		c := r.peer.conn(0)
 		r.peer.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 
@@ -42,6 +43,7 @@ func TestDeafWindowIncludesTheOtherServers(t *testing.T) {
 
 // The only other server is cut off from the cluster, so the one in lame duck mode is better until it has messages, too.
 func TestLameDuckWaitsForAServerWithMessages(t *testing.T) {
+	testenv.NeedAll(t)
 	for _, lines := range []Lines{Always, OnDoubt} {
 		withTwoServers(t, Config{}, lines, func(c *twoServers) {
 			c.feed(time.Second, 10*time.Millisecond, c.peer)

@@ -14,6 +14,7 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
@@ -345,6 +346,7 @@ func TestMainLineIsBehindForOthers(t *testing.T) {
 
 // When the held messages reach their limit, there is no proof yet that the other server is the better one.
 func TestMainLineIsBehindByTooMuch(t *testing.T) {
+	testenv.NeedAll(t)
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		c.feed(time.Second, 20*time.Millisecond)
 		cut := time.Now()
@@ -570,6 +572,7 @@ func TestSettleAfterReplyOnSecondLine(t *testing.T) {
 
 // The second server refuses many subscriptions. Each of them stays on the main line, and is sent again at a failover.
 func TestSecondServerRefusesSubscriptions(t *testing.T) {
+	testenv.NeedAll(t)
 	const n = 20000 // a search through all subscriptions for each refusal would take many seconds
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		var refusals strings.Builder

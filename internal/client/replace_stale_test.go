@@ -14,6 +14,7 @@ import (
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
@@ -206,6 +207,7 @@ var pauses = []time.Duration{time.Second, 1500 * time.Millisecond, 2500 * time.M
 // A server that was only paused has queued messages for the connection. It stays open, so all of them arrive, and
 // what was published meanwhile arrives there.
 func TestNoMessageIsLostInAPause(t *testing.T) {
+	testenv.NeedAll(t)
 	for _, pause := range pauses {
 		test := func(t *testing.T, cfg Config, begin, end func(n *memnet.Network, address string)) {
 			bubble(t, cfg, func(r *rig) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -294,6 +295,7 @@ func TestCloseDuringTheWaitReportsTheMessages(t *testing.T) {
 // Each subscriber returns within the wait, however the server has ended, and whenever it is back. The round trip of 40 ms
 // stands for a distant server, or for a login with TLS.
 func TestSubscribersReturnWithinTheWait(t *testing.T) {
+	testenv.NeedAll(t)
 	ends := map[string]func(r *rig){
 		"kill":  func(r *rig) { r.peer.stop() },
 		"crash": func(r *rig) { r.net.Vanish(address) },

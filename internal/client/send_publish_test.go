@@ -74,6 +74,7 @@ func (p *slowPeer) talk(nc net.Conn, first bool) {
 // Publishers that have waited because the socket's buffer was full, and lose the connection meanwhile, keep their
 // order. A message that does not arrive was reported as unconfirmed.
 func TestOrderWithAFullSocketAndALoss(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	const publishers, each, size = 3, 6000, 1000
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -192,6 +192,7 @@ func TestCausesOnRealSockets(t *testing.T) {
 
 // A PING waits behind data that takes seconds to send. The client does not report a dead peer.
 func TestUploadOnRealSockets(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	p := startTCPPeer(t, &tcpPeer{rate: 400_000})
 	events := make(chan connection.Event, 1000)

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 type item struct{ value, index int }
@@ -35,6 +37,7 @@ func TestAgainstSortedList(t *testing.T) {
 }
 
 func TestAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	h := Heap[item]{Before: func(a, b item) bool { return a.value < b.value }}
 	h.Push(item{value: 1000})
 	if n := testing.AllocsPerRun(100, func() { h.Push(item{value: 999}); h.Remove(0) }); n > 0 {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // naiveValid checks the grammar in the simplest way.
@@ -69,6 +71,7 @@ func compare(t *testing.T, pattern, subject string) {
 // TestAgainstOracle compares random subjects. It uses few different characters, so that matches, empty
 // tokens and misplaced wildcards are frequent.
 func TestAgainstOracle(t *testing.T) {
+	testenv.NeedAll(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	text := func() string {
 		b := make([]byte, r.IntN(8))

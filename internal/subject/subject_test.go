@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestGrammar has test cases for every rule of the grammar.
@@ -157,6 +159,7 @@ func TestCut(t *testing.T) {
 }
 
 func TestNothingAllocates(t *testing.T) {
+	testenv.NeedAll(t)
 	pattern, subject := []byte("orders.*.eu.>"), []byte("orders.created.eu.shop.42")
 	name := string(subject)
 	if n := testing.AllocsPerRun(1000, func() {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // argumentStreams test the arguments of a client's operations.
@@ -73,6 +75,7 @@ var argumentStreams = []streamCase{
 
 // TestControlLineLimit checks lines at the limit and one byte above it, with and without a line end.
 func TestControlLineLimit(t *testing.T) {
+	testenv.NeedAll(t)
 	const limit = DefaultMaxControlLine
 	for _, c := range []struct {
 		says string

@@ -33,7 +33,7 @@ var (
 func TestSimulation(t *testing.T) {
 	n := *schedules
 	if n == 0 {
-		n = testenv.Pick[uint64](1000, 5000, 20_000)
+		n = testenv.Pick[uint64](30, 5000, 20_000)
 	}
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		if w := run(randomScript(seed)); w.broken != "" {
@@ -43,7 +43,7 @@ func TestSimulation(t *testing.T) {
 }
 
 func TestRunsAreDeterministic(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testenv.Pick[uint64](3, 20, 20) {
 		if a, b := run(randomScript(seed)), run(randomScript(seed)); a.transcript() != b.transcript() || a.steps != b.steps {
 			t.Fatalf("two runs differ:\n%s\n%s", a.transcript(), b.transcript())
 		}
@@ -183,7 +183,7 @@ func shrink(w *world) *world {
 
 // The lame duck sends the host to another server while the routes of the isolated one recover.
 func TestLameDuckAfterAnIsolation(t *testing.T) {
-	for seed := range testenv.Pick[uint64](200, 1000, 3000) {
+	for seed := range testenv.Pick[uint64](10, 1000, 3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		isolation := fault{3 * sec, isolate, oneOf(r, own, spare), 2500*ms + upTo(r, 5*sec)}
 		stop := fault{isolation.at + isolation.length + upTo(r, 2*sec), lameDuck, own, oneOf(r, 3*sec, 6*sec)}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestKeyOf(t *testing.T) {
@@ -134,6 +135,7 @@ var orders = []struct {
 }{{"main first", false}, {"second first", true}}
 
 func TestSteadyStateAllocatesNothingPerMessage(t *testing.T) {
+	testenv.NeedAll(t)
 	const generation = 100_000 // pairs
 	for _, order := range orders {
 		s := newSteady(order.isSecondAhead)

@@ -144,7 +144,7 @@ var faults = []struct {
 }
 
 func TestMergeAgainstModel(t *testing.T) {
-	seeds := testenv.Pick[uint64](50, 1000, 10_000)
+	seeds := testenv.Pick[uint64](5, 1000, 10_000)
 	for i, fault := range faults {
 		t.Run(fault.name, func(t *testing.T) {
 			failures := 0

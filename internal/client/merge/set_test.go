@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/testsupport/testenv"
 )
 
 // host has a Set on two lines that answer at once.
@@ -95,6 +96,7 @@ func TestRestChangesNoSummary(t *testing.T) {
 }
 
 func TestReceiveAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	h, key := newHost(1), Key(0)
 	n := testing.AllocsPerRun(1000, func() {
 		key += 2

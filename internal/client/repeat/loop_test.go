@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/internal/moment"
+	"vigil/internal/testsupport/testenv"
 )
 
 // service has members that each handle one request at a time, even if its caller no longer waits.
@@ -77,6 +78,7 @@ func looped(f func(context.Context) error) func(context.Context) error {
 
 // A service of limited speed returns. Do gets all calls through, as a plain loop does, and about as soon.
 func TestBesideAPlainLoop(t *testing.T) {
+	testenv.NeedAll(t)
 	const ms, s = time.Millisecond, time.Second
 	for _, tc := range []struct {
 		calls, members          int
@@ -120,6 +122,7 @@ func TestBesideAPlainLoop(t *testing.T) {
 
 // A dead member of a queue group gets half of the requests.
 func TestLostRequests(t *testing.T) {
+	testenv.NeedAll(t)
 	run(t, "a burst", func(t *testing.T, c *fakeConn) {
 		var requests atomic.Int64
 		failed := load(1000, 0, c.repeated(wait, func(ctx context.Context) error {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -120,6 +121,7 @@ func TestOneCall(t *testing.T) {
 
 // At 1,000 calls a second, no call fails, and the budget holds at all times.
 func TestLoad(t *testing.T) {
+	testenv.NeedAll(t)
 	for name, tc := range map[string]struct {
 		calls          int64
 		outage, doneBy time.Duration

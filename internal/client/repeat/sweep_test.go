@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/internal/moment"
+	"vigil/internal/testsupport/testenv"
 )
 
 var seeds = flag.Uint64("seeds", 60, "the number of settings in each sweep")
@@ -118,6 +119,7 @@ func (c *fakeConn) way(f func(context.Context) error) func(context.Context) erro
 
 // The deadline is the shortest that the loop meets. Each call ends at the same time as in the loop.
 func TestSweepOfOutages(t *testing.T) {
+	testenv.NeedAll(t)
 	for seed := range *seeds {
 		run(t, fmt.Sprint(seed), func(t *testing.T, c *fakeConn) {
 			s := newSetting(seed)
@@ -132,6 +134,7 @@ func TestSweepOfOutages(t *testing.T) {
 
 // A pause costs only the copies that the manual names.
 func TestSweepOfPauses(t *testing.T) {
+	testenv.NeedAll(t)
 	for seed := range *seeds {
 		s := newSetting(seed)
 		s.isPaused = true
@@ -155,6 +158,7 @@ func TestSweepOfPauses(t *testing.T) {
 
 // With a copy of every call, this service would never catch up.
 func TestPauseBeyondTheDeadline(t *testing.T) {
+	testenv.NeedAll(t)
 	run(t, "at 60 % of capacity", func(t *testing.T, c *fakeConn) {
 		const timeout = 15 * time.Second
 		s := setting{calls: 500, members: 1, isPaused: true}
@@ -187,6 +191,7 @@ func TestBacklogBeyondTheDeadline(t *testing.T) {
 
 // The work on copies brings no answers. If that caused further copies, these services would never catch up.
 func TestCopiesCauseNoCopies(t *testing.T) {
+	testenv.NeedAll(t)
 	const timeout = 15*time.Second - time.Microsecond // no retry of the loop falls on a deadline
 	for name, tc := range map[string]struct {
 		seed     uint64

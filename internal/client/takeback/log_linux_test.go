@@ -150,6 +150,7 @@ func TestUnacknowledged(t *testing.T) {
 }
 
 func TestLogAllocatesNothingAndShrinks(t *testing.T) {
+	testenv.NeedAll(t)
 	l := newLink(t, false)
 	op, buf := wire.AppendPub(nil, "s", "", make([]byte, 1000)), make([]byte, 2000)
 	allocs := testing.AllocsPerRun(2000, func() {

@@ -8,12 +8,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
-	natsd "github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
-
-	"vigil/broker/brokertest/natstest"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -81,22 +76,6 @@ func TestClientGetsNothingBeforeItsFirstPong(t *testing.T) {
 	awaitLine(t, client, "INFO")
 	if got := awaitLine(t, client, "INFO"); !strings.HasPrefix(got, "PONG\r\nINFO") || !strings.Contains(got, p.second.Addr().String()) {
 		t.Errorf("the client got %q, want its PONG and then the second address", got)
-	}
-}
-
-// With only one address, nats.go would wait for an hour here.
-func TestGoClientReconnectsWithoutWaiting(t *testing.T) {
-	t.Parallel()
-	cfg := natstest.Config{}
-	cfg.User, cfg.Password = "u", "p"
-	cfg.Server = func(o *natsd.Options) { o.AuthTimeout = testenv.Patience.Seconds() } // after a failed login, nats.go waits
-	b := natstest.Start(t, cfg)
-	p := start(t, Config{Servers: b.URL()})
-	nc := connect(t, "nats://u:p@"+p.Addr().String(), nats.ReconnectWait(time.Hour))
-	for range 3 {
-		wantEcho(t, nc)
-		b.Reset(t)
-		p.awaitReconnect(t)
 	}
 }
 

@@ -131,6 +131,7 @@ func FuzzRelay(f *testing.F) {
 }
 
 func TestRelayAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	stream := []byte(strings.Repeat(msg(128), 5000) + msg(1<<20) + "PING\r\n")
 	from := &stubConn{in: stream, nextRead: func() int { return 10_000 }}
 	r := stubRelay(wire.FromBroker, from, io.Discard)

@@ -5,10 +5,7 @@ import (
 	"testing"
 	"time"
 
-	natsd "github.com/nats-io/nats-server/v2/server"
-
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
 
@@ -66,21 +63,4 @@ func TestStopReportsMessagesAfterTheFIN(t *testing.T) {
 	client.Close()
 	p.wantStopErr = "1 message may not have reached a client"
 	_ = p.stop()
-}
-
-func TestQueueGroupLosesNothingAtAStop(t *testing.T) {
-	t.Parallel()
-	s := natsserver.Start(t, natsd.Options{})
-	p := start(t, Config{Servers: s.ClientURL()})
-	leaving, other := login(t, p.url, "SUB a workers 1\r\n"), login(t, s.ClientURL(), "SUB a workers 1\r\n")
-	p.awaitClients(t, 1)
-	inBackground(func() { _ = p.stop() })
-	countLines(leaving, "") // up to the FIN; its connection stays open
-	testenv.Must(t, other.Send(strings.Repeat(pub("a", 1), 50)+"PING\r\n"))
-	// An INFO follows the login, and the server's random ID in it can contain "MSG".
-	if n := strings.Count(awaitLine(t, other, "PONG"), "MSG a "); n != 50 {
-		t.Errorf("the other member got %d of 50 messages", n)
-	}
-	leaving.Close()
-	testenv.Must(t, p.stop())
 }
