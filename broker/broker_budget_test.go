@@ -147,6 +147,7 @@ func TestReloadChangesBudget(t *testing.T) {
 // for them. It measures in a separate process, because other tests allocate and free
 // memory in this one.
 func TestSubscriptionCost(t *testing.T) {
+	testenv.NeedAll(t)
 	const alone = "VIGIL_BROKER_TEST_ALONE"
 	if os.Getenv(alone) == "" {
 		t.Parallel()

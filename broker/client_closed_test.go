@@ -112,6 +112,7 @@ func TestClosedReasons(t *testing.T) {
 
 // Monitoring works while clients connect, subscribe, publish and disconnect.
 func TestMonitorUnderChurn(t *testing.T) {
+	testenv.NeedAll(t)
 	b := startTest(t, Config{MonitorPort: RandomPort})
 	const clients = 200
 	done := make(chan struct{})

@@ -96,9 +96,9 @@ func readMessage(t *testing.T, in *bufio.Reader) string {
 
 // addScripts adds the input of the transcripts' clients as seeds.
 func addScripts(f *testing.F) {
-	paths, err := filepath.Glob("testdata/*.txt")
-	if err != nil {
-		f.Fatal(err)
+	paths, err := filepath.Glob("internal/conformance/testdata/*.txt")
+	if err != nil || len(paths) == 0 {
+		f.Fatalf("found %d transcripts: %v", len(paths), err)
 	}
 	for i, path := range paths {
 		text, err := os.ReadFile(path)

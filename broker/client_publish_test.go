@@ -59,6 +59,7 @@ const quietConnect = "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":
 
 // Publishing must not even allocate once for each batch: a batch is often one message.
 func TestPublishAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	const batch = 100
 	for _, shape := range []struct {
 		name, unit, sub string

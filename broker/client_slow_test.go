@@ -28,7 +28,7 @@ func startTest(tb testing.TB, cfg Config) *Broker {
 	if cfg.PingInterval == 0 { // a rawConn answers no PING, so the default would close it after 30 s
 		cfg.PingInterval = time.Hour
 	}
-	b, err := Start(WithLongLogins(cfg))
+	b, err := Start(withLongLogins(cfg))
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -55,6 +55,7 @@ func (b *Broker) clientOf(conn net.Conn) *client {
 // A subscriber that never reads is closed. The other subscriber and the publisher lose
 // nothing.
 func TestSlowConsumer(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	for _, shape := range []struct {
 		name string
@@ -107,6 +108,7 @@ func TestSlowConsumer(t *testing.T) {
 // If a subscriber's connection takes no output, publishers soon stop waiting for it, long
 // before it is closed.
 func TestStuckConsumerHoldsNobody(t *testing.T) {
+	testenv.NeedAll(t)
 	b := startTest(t, Config{MaxPending: 512 << 20})
 	stuck := rawConn(t, b)
 	rawFlush(t, stuck, "SUB a 1\r\n")
@@ -244,9 +246,9 @@ func TestHalfClose(t *testing.T) {
 	awaitCount(t, b, 0)
 }
 
-// WithLongLogins replaces the default timeouts for logins and TLS handshakes. A busy machine can
+// withLongLogins replaces the default timeouts for logins and TLS handshakes. A busy machine can
 // miss their 2 s.
-func WithLongLogins(cfg Config) Config {
+func withLongLogins(cfg Config) Config {
 	if cfg.TLS != nil && cfg.TLS.Timeout == 0 {
 		own := *cfg.TLS
 		own.Timeout = testPatience

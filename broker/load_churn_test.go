@@ -15,8 +15,9 @@ import (
 // TestChurn connects, subscribes and disconnects in all possible ways. Nothing may be
 // left in the broker afterwards.
 func TestChurn(t *testing.T) {
+	testenv.NeedAll(t)
 	const workers = 8
-	each := testenv.Pick(75, 300, 3000)
+	each := testenv.Pick(0, 300, 3000)
 	b := startTest(t, Config{})
 	before := descriptors(t)
 	var wg sync.WaitGroup

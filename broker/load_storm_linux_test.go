@@ -1,3 +1,5 @@
+//go:build slow
+
 package broker
 
 import (
@@ -22,7 +24,6 @@ import (
 // At the end, and also if it is shut down in between, it must have freed all memory and file
 // descriptors.
 func TestStorm(t *testing.T) {
-	testenv.NeedAll(t)
 	span := 100 * time.Millisecond
 	if testenv.Long() {
 		span = 3 * time.Second

@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -201,3 +203,15 @@ func leaveOneSlot(slots *throttle.Slots) {
 	}
 	slots.Taken(time.Time{}).End(false)
 }
+
+// clientHello returns the first record of a TLS client.
+var clientHello = sync.OnceValue(func() []byte {
+	client, server := net.Pipe()
+	go func() { // ends with the pipe
+		_ = tls.Client(client, &tls.Config{InsecureSkipVerify: true}).Handshake()
+	}()
+	hello := make([]byte, 16<<10)
+	n, _ := server.Read(hello)
+	server.Close()
+	return hello[:n]
+})

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,12 +71,15 @@ func fanOutBeside(t *testing.T, b *Broker, pub, bystander net.Conn) (pinged, pub
 		rawFlush(t, pub, "")
 		publishes = append(publishes, time.Since(begun).Seconds())
 	}
-	return median(pings), median(publishes)
+	slices.Sort(pings)
+	slices.Sort(publishes)
+	return pings[(len(pings)-1)/2], publishes[(len(publishes)-1)/2]
 }
 
 // The subscribers begin to read only after the last message. So their sockets fill up in the middle of a batch, and
 // still refer to files that the broker has closed. One subscriber leaves without reading.
 func TestLargeFanOutToLateReaders(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Run("plain", func(t *testing.T) {
 		b := startTest(t, Config{})
 		fanOutToLateReaders(t, func() net.Conn { return rawConn(t, b) })

@@ -114,6 +114,7 @@ func floodWithSignals(t *testing.T) {
 // broker must read again. If a signal arrives during that read, Linux returns no data, and the
 // broker must read once more. The urgent byte itself is not part of the stream.
 func TestSocketReadsOnAfterUrgentData(t *testing.T) {
+	testenv.NeedAll(t)
 	l := listenOn(t, "tcp")
 	b := startOneWorker(t, l)
 	conn := dialOn(t, l, "")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -41,6 +42,7 @@ func wantNamed(t *testing.T, names string, wait func(t testing.TB, bounds ...bro
 // AwaitReconnect waits for all connections that faults have affected. Its error names the missing
 // clients and no others.
 func TestEachConnectionIsAwaited(t *testing.T) {
+	testenv.NeedAll(t)
 	const orders = "orders.>"
 	for name, script := range map[string]func(t *testing.T, b *brokertest.Broker, back func(testing.TB, ...brokertest.Bound)){
 		"one never comes back": func(t *testing.T, b *brokertest.Broker, back func(testing.TB, ...brokertest.Bound)) {

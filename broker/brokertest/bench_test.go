@@ -91,6 +91,7 @@ func pass(t *testing.T, b *brokertest.Broker, got <-chan *nats.Msg, size int) {
 // The cost of a message grows only linearly with its size. The test measures allocated bytes, because
 // they do not depend on the load of the machine.
 func TestCostOfLargeMessages(t *testing.T) {
+	testenv.NeedAll(t)
 	const small, times, most = 2 << 20, 8, 64 << 20
 	b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{MaxPayload: most}})
 	nc, err := natsclient.Connect(b.URL()) // it has a long PING interval, so a busy machine does no harm
@@ -114,7 +115,5 @@ func TestCostOfLargeMessages(t *testing.T) {
 	if one, more := cost(small), cost(times*small); more > 2*times*one {
 		t.Errorf("%d bytes are allocated for %d, and %d for %d times as many", one, small, more, times)
 	}
-	if testenv.All() {
-		pass(t, b, got, most) // the maximum
-	}
+	pass(t, b, got, most) // the maximum
 }

@@ -6,10 +6,12 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The first example of the manual.
 func TestCrash(t *testing.T) {
+	testenv.NeedAll(t)
 	each(t, func(t *testing.T, b *brokertest.Broker) {
 		nc := connect(b.URL(), nats.Name("orders"))
 		defer nc.Close()

@@ -9,16 +9,14 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/brokertest"
-	"vigil/broker/brokertest/natstest"
 )
 
-// brokers are the kinds of brokers on which the faults are tested.
+// brokers are the kinds of brokers on which the faults are tested. The build tag slow adds nats-server.
 var brokers = map[string]func(t *testing.T) *brokertest.Broker{
-	"vigil":       func(t *testing.T) *brokertest.Broker { return brokertest.Start(t) },
-	"nats-server": func(t *testing.T) *brokertest.Broker { return natstest.Start(t) },
+	"vigil": func(t *testing.T) *brokertest.Broker { return brokertest.Start(t) },
 }
 
-// each runs f on both brokers.
+// each runs f on each kind of broker.
 func each(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
 	t.Parallel()
 	for name, start := range brokers {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -83,6 +84,7 @@ func (c *rawClient) subscribe(subject string) {
 
 // Each script makes a call fail. The golden files have the messages.
 func TestFailures(t *testing.T) {
+	testenv.NeedAll(t)
 	for name, script := range map[string]func(t *testing.T, b *brokertest.Broker, r testing.TB){
 		"await_connect": func(t *testing.T, b *brokertest.Broker, r testing.TB) {
 			scripted(t, b, "other")

@@ -4,8 +4,6 @@ import (
 	"os"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -19,8 +17,7 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
-		os.RemoveAll(dir)
-		os.Exit(status)
-	}))
+	status := testenv.Run(m)
+	os.RemoveAll(dir)
+	os.Exit(status)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -101,6 +102,7 @@ func TestFaultsInMemory(t *testing.T) {
 
 // A client whose socket buffers are full does not delay a crash or the end of a test.
 func TestCrashAmidAFlood(t *testing.T) {
+	testenv.NeedAll(t)
 	each(t, func(t *testing.T, b *brokertest.Broker) {
 		c := join(t, b, "stuck")
 		data := []byte(strings.Repeat("x", 100_000))

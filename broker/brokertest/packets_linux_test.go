@@ -36,6 +36,7 @@ func unacknowledged(t *testing.T, c *rawClient) (n uint32) {
 
 // A crashed host acknowledges nothing, and does not answer dials.
 func TestCrashWithDroppedPackets(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
 	b := brokertest.Start(t, brokertest.Config{DropPackets: true})

@@ -1,23 +1,21 @@
 package brokertest_test
 
 import (
-	"slices"
+	"crypto/tls"
+	"crypto/x509"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker"
 	"vigil/broker/brokertest"
-	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
-// eachInBubble runs f on both brokers, in virtual time.
+// eachInBubble runs f on each kind of broker, in virtual time.
 func eachInBubble(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
 	for name, start := range brokers {
 		t.Run(name, func(t *testing.T) {
@@ -228,30 +226,38 @@ func TestInboxesWithAnotherPrefix(t *testing.T) {
 	})
 }
 
-func TestMissedWithAMappedSubject(t *testing.T) {
-	for name, start := range map[string]func(*testing.T) *brokertest.Broker{
-		"vigil": func(t *testing.T) *brokertest.Broker {
-			rules := &broker.AccountRules{Mappings: []broker.Mapping{{Subject: "old", To: []broker.MappedTo{{Subject: "new", Percent: 100}}}}}
-			return brokertest.Start(t, brokertest.Config{Broker: broker.Config{Accounts: []broker.Account{{Name: broker.GlobalAccount, Rules: rules}}}})
-		},
-		"nats-server": func(t *testing.T) *brokertest.Broker {
-			b := natstest.Start(t)
-			testenv.Must(t, natstest.Server(t, b).GlobalAccount().AddWeightedMappings("old", server.NewMapDest("new", 100)))
-			return b
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
-				b := start(t)
-				early := b.Publish(t, "old", []byte("early"))
-				subscribe(t, connectInMemory(t, b), "new")
-				b.AwaitSubscribers(t, "new", 1)
-				b.Publish(t, "old", []byte("in time"))
-				b.AwaitIdle(t, time.Second)
-				if got := b.Missed("old"); !slices.Equal(got, []int{early}) {
-					t.Errorf("missed %v, want only %d", got, early)
-				}
-			})
-		})
+// failure returns the first line with which f fails a test, or "".
+func failure(t *testing.T, f func(t testing.TB)) string {
+	r := &recorder{TB: t}
+	r.run(f)
+	first, _, _ := strings.Cut(r.text.String(), "\n")
+	return first
+}
+
+// wantFailure checks that f fails a test, with part in its first line.
+func wantFailure(t *testing.T, part string, f func(t testing.TB)) {
+	t.Helper()
+	if got := failure(t, f); !strings.Contains(got, part) {
+		t.Errorf("failed with %q, want %q", got, part)
 	}
+}
+
+// connectInMemory connects nats.go without a socket. It trusts the broker's certificate, if there is one.
+func connectInMemory(t *testing.T, b *brokertest.Broker, options ...nats.Option) *nats.Conn {
+	t.Helper()
+	quiet := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
+	options = append(options, nats.InProcessServer(b), nats.MaxReconnects(-1), quiet)
+	if b.CA() != nil {
+		roots := x509.NewCertPool()
+		roots.AddCert(b.CA())
+		options = append(options, nats.Secure(&tls.Config{RootCAs: roots, ServerName: "localhost"}))
+	}
+	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", options...))
+	t.Cleanup(nc.Close)
+	return nc
+}
+
+func subscribe(t *testing.T, nc *nats.Conn, subject string) *nats.Subscription {
+	t.Helper()
+	return testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync(subject))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -60,6 +61,7 @@ func both(a, b app) app {
 // These are the recipes of docs/test-kit.md for silent faults. They must pass for a client with short
 // timeouts. They must fail if one client does not notice the fault, even if another one does.
 func TestRecipes(t *testing.T) {
+	testenv.NeedAll(t)
 	sane := natsApp(nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1))
 	deaf := natsApp()
 	within := brokertest.Within(5 * time.Second)

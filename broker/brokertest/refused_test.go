@@ -1,8 +1,8 @@
+//go:build slow
+
 package brokertest_test
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"strings"
 	"testing"
 	"time"
@@ -13,45 +13,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
-
-// failure returns the first line with which f fails a test, or "".
-func failure(t *testing.T, f func(t testing.TB)) string {
-	r := &recorder{TB: t}
-	r.run(f)
-	first, _, _ := strings.Cut(r.text.String(), "\n")
-	return first
-}
-
-// wantFailure checks that f fails a test, with part in its first line.
-func wantFailure(t *testing.T, part string, f func(t testing.TB)) {
-	t.Helper()
-	if got := failure(t, f); !strings.Contains(got, part) {
-		t.Errorf("failed with %q, want %q", got, part)
-	}
-}
-
-// connectInMemory connects nats.go without a socket. It trusts the broker's certificate, if there is one.
-func connectInMemory(t *testing.T, b *brokertest.Broker, options ...nats.Option) *nats.Conn {
-	t.Helper()
-	quiet := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
-	options = append(options, nats.InProcessServer(b), nats.MaxReconnects(-1), quiet)
-	if b.CA() != nil {
-		roots := x509.NewCertPool()
-		roots.AddCert(b.CA())
-		options = append(options, nats.Secure(&tls.Config{RootCAs: roots, ServerName: "localhost"}))
-	}
-	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", options...))
-	t.Cleanup(nc.Close)
-	return nc
-}
-
-func subscribe(t *testing.T, nc *nats.Conn, subject string) *nats.Subscription {
-	t.Helper()
-	return testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync(subject))
-}
 
 // restricted start a broker whose user may have two subscriptions, but none to "secret".
 var restricted = map[string]func(*testing.T, brokertest.Config) *brokertest.Broker{

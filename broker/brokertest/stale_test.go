@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -143,6 +144,7 @@ func TestAwaitReconnectAfterAFreeze(t *testing.T) {
 // AwaitReconnect does not wait for clients that closed their connection just before a fault, even if
 // the broker has not read the FIN yet.
 func TestClientsThatHaveJustGoneAreNotAwaited(t *testing.T) {
+	testenv.NeedAll(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux reports a FIN that was not read")
 	}

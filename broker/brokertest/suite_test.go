@@ -1,7 +1,8 @@
+//go:build slow
+
 package brokertest_test
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"regexp"
@@ -13,8 +14,6 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/subscriber"
 )
 
 // natsClient returns a client with nats.go and some options.
@@ -35,31 +34,6 @@ func natsClient(opts ...nats.Option) func(t testing.TB, url, subject string, got
 	}
 }
 
-// vigilClient is a client with Vigil's subscriber and its defaults.
-func vigilClient(t testing.TB, url, subject string, got func([]byte)) func() {
-	sub, err := subscriber.Connect(context.Background(), url, subscriber.Config{Name: "suite"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := sub.Subscribe(subject)
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() { // ends when sub is closed; the returned function waits for it
-		defer close(done)
-		for m, err := range s.Messages(context.Background()) {
-			if err == nil {
-				got(m.Data)
-			}
-		}
-	}()
-	return func() {
-		sub.Close()
-		<-done
-	}
-}
-
 func onNATS(t testing.TB) *brokertest.Broker { return natstest.Start(t) }
 
 func TestSuite(t *testing.T) {
@@ -77,9 +51,6 @@ func TestSuite(t *testing.T) {
 		"nats.go tuned on nats-server": {Start: tuned, Notice: testTimeout, Broker: onNATS},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if strings.HasPrefix(name, "nats.go") && c.Broker != nil {
-				testenv.NeedAll(t) // the other subtests have this client, and this broker
-			}
 			t.Parallel()
 			brokertest.Suite(t, c)
 		})

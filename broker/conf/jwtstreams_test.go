@@ -1,3 +1,5 @@
+//go:build slow
+
 package conf
 
 import (
@@ -14,7 +16,6 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsclient"
 )
 
@@ -36,7 +37,6 @@ type jwtSetup struct {
 // Accounts from JWTs have the same streams and limits as in nats-server: if they are preloaded, pushed,
 // changed or deleted, and after a restart.
 func TestStreamsOfJWTAccounts(t *testing.T) {
-	testenv.NeedAll(t)
 	t.Parallel()
 	ours, theirs := useJWTStreams(t, serveVigil), useJWTStreams(t, serveStock)
 	if !slices.Equal(ours, theirs) {

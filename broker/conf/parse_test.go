@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	stock "github.com/nats-io/nats-server/v2/conf"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // plain converts a value to the types of nats-server's parser.
@@ -53,6 +55,7 @@ func parse(text string) (map[string]any, error) {
 
 // Both parsers return the same values, and refuse the same files.
 func TestGrammarLikeStock(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Setenv("NUMBER", "5")
 	t.Setenv("WORDS", `"two words"`)
 	t.Setenv("AGAIN", "$NUMBER")

@@ -1,3 +1,5 @@
+//go:build slow
+
 package conf
 
 import (
@@ -19,7 +21,6 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
 )
 
 // testTimeout is the timeout for everything that must happen.
@@ -170,23 +171,6 @@ func TestShapes(t *testing.T) {
 			}
 		})
 	}
-}
-
-// certificates writes the certificates of a server and the CA to dir, and returns those of clients.
-func certificates(t *testing.T) (dir string, ca *pki.Authority, clients map[string]tls.Certificate) {
-	t.Helper()
-	dir, ca = t.TempDir(), pki.New(t)
-	cert, key := ca.Write(ca.Issue("127.0.0.1"))
-	for name, path := range map[string]string{"server.pem": cert, "server-key.pem": key, "ca.pem": ca.WriteCA()} {
-		text, err := os.ReadFile(path)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, name), text, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir, ca, map[string]tls.Certificate{"client": ca.Issue("client.example"), "other": ca.Issue("other.example")}
 }
 
 // startVigil starts Vigil's broker with a configuration file, but on a free port of this machine.

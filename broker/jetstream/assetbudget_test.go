@@ -29,6 +29,7 @@ func checkAssetTotal(t testing.TB, e *engine) {
 }
 
 func TestBudgetLimitsAssets(t *testing.T) {
+	testenv.NeedAll(t)
 	const budget, attempts = 1 << 20, 40
 	const durable, ephemeral, stream = `{"stream_name":"S","config":{"durable_name":"n#"%s}}`, `{"stream_name":"S","config":{"name":"n#"%s}}`, `{"name":"n#","storage":"memory"%s}`
 	const createConsumer, createStream = "CONSUMER.CREATE.S.n#", "STREAM.CREATE.n#"

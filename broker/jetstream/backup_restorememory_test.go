@@ -8,6 +8,7 @@ import (
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/testsupport/testenv"
 )
 
 // archiveOfConsumers returns an archive without messages. Each of its n consumers has the given fields after its
@@ -32,6 +33,7 @@ func numbered(format string, n int) string {
 
 // A restore ends as soon as its consumers do not fit, whatever the rest of the archive needs.
 func TestRestoreRefusesLargeConsumersEarly(t *testing.T) {
+	testenv.NeedAll(t)
 	const budget, noMemory, empty = 128 << 10, "not enough memory", `"state":{}`
 	repeated := strings.Repeat("1,", 2<<20) + "1"
 	var files []tarFile

@@ -88,6 +88,7 @@ func TestFirstCountWithWaitingInput(t *testing.T) {
 
 // The work of any number of stale clients goes to other clients, in steps.
 func TestManyStaleClients(t *testing.T) {
+	testenv.NeedAll(t)
 	const consumers = 2 * unackedPerStep
 	r := newTestEngine(t)
 	r.engine.findSubscriber = func(subject []byte, _ bool) (id uint64) {

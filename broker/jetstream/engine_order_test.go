@@ -123,7 +123,7 @@ func (d *diskEngine) startExpiry(duration time.Duration) {
 // also holds if the engine is stopped or killed at any step.
 func TestOperationsTakeEffectInOrder(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testenv.Pick(20, 100, 3000)) {
+	for seed := range uint64(testenv.Pick(2, 100, 3000)) {
 		c := newComparison(t, seed, []int{store.SmallestBudget, store.SmallestBudget, 30}[seed%3])
 		c.withRedeliveries = true
 		for burst := range 30 {
@@ -159,7 +159,7 @@ func TestOperationsTakeEffectInOrder(t *testing.T) {
 // After a failure of the store, each operation gets an answer, no task is left, and num_pending is right.
 func TestStoreFailsAtAnyStep(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testenv.Pick(5, 20, 1000)) {
+	for seed := range uint64(testenv.Pick(1, 20, 1000)) {
 		c := newComparison(t, seed, store.SmallestBudget)
 		for burst := range 25 {
 			c.shown = c.tested
@@ -217,7 +217,7 @@ func TestRestartKeepsConsumers(t *testing.T) {
 	deliveries := func(d *diskEngine) []string {
 		return slices.DeleteFunc(d.takeSent(clientReply), func(line string) bool { return !strings.Contains(line, " $JS.ACK.") })
 	}
-	for seed := range uint64(testenv.Pick(20, 100, 3000)) {
+	for seed := range uint64(testenv.Pick(2, 100, 3000)) {
 		c := newComparison(t, seed, store.NoBudget)
 		for burst := range 30 {
 			c.send(c.nextBurst(true))

@@ -12,6 +12,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/tasks"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 
@@ -54,6 +55,7 @@ func (r *testEngine) largestChange(count func() uint64) (largest int) {
 
 // A step removes few messages if each has many consumers.
 func TestRemovalBesideManyConsumers(t *testing.T) {
+	testenv.NeedAll(t)
 	const messages, limit = 1000, 200
 	for name, c := range map[string]struct{ config, request, payload string }{
 		"purge of a subject": {"", "STREAM.PURGE.S", `{"filter":"s.a"}`},
@@ -75,6 +77,7 @@ func TestRemovalBesideManyConsumers(t *testing.T) {
 
 // One ack for many messages of an interest stream leaves most deletions to later steps.
 func TestAckBesideManyConsumers(t *testing.T) {
+	testenv.NeedAll(t)
 	r, s := newCrowdedStream(t, `,"retention":"interest"`, 0)
 	for range deletedPerStep {
 		s.stored.Append(1, []byte("s.a"), nil, nil)

@@ -8,6 +8,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/testsupport/testenv"
 )
 
 // newBusyEngine returns an engine with the usual budgets, and the stream S.
@@ -120,6 +121,7 @@ func TestAdvisoriesOfLostMessagesInSteps(t *testing.T) {
 
 // While more input arrives than a stream can handle, its consumers and mirrors catch up at each pass through its queue.
 func TestOverloadDoesNotStarveReaders(t *testing.T) {
+	testenv.NeedAll(t)
 	d := newBusyEngine(t, `,"storage":"memory"`)
 	d.mustRequest("STREAM.CREATE.M", `{"name":"M","mirror":{"name":"S"},"storage":"memory"}`)
 	d.mustRequest("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"none","deliver_subject":"d"}}`)

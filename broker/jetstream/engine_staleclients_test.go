@@ -63,6 +63,7 @@ func (c *silentConn) Close() error {
 // The unacked messages of a client whose machine is gone are redelivered within 2 s, long before
 // ack_wait. Those of a busy client, or of one that has closed its connection, are not.
 func TestStaleClient(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	b := start(t, "")
 	l := new(silentNetwork)

@@ -279,6 +279,7 @@ func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
 
 // A long list of selected messages is stored in steps. A crash between the steps of a reset leaves the old state.
 func TestManySelectedAreStored(t *testing.T) {
+	testenv.NeedAll(t)
 	const n = store.Millisecond*16 + 100 // one unit of work encodes 16 sequences
 	r, crash := newDiskEngine(t)
 	for i := range n {
@@ -311,6 +312,7 @@ func TestManySelectedAreStored(t *testing.T) {
 // In a burst of long requests for different streams, only the first few do a step before other input is handled. All
 // are answered.
 func TestBurstOfLongRequests(t *testing.T) {
+	testenv.NeedAll(t)
 	const streams = 2 * tasks.MaxInputWork / store.Millisecond
 	r := newTestEngine(t)
 	e := r.engine

@@ -139,6 +139,7 @@ func (r *unreadableRig) checkAreBack(n int) {
 
 // Whichever operation finds that a file cannot be read, it fails, and only its stream stops.
 func TestUnreadableMessages(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	stopped, noResponders := api.ErrUnreadable.Description, nats.ErrNoResponders.Error()
 	for name, c := range map[string]struct{ request, answer string }{
@@ -172,6 +173,7 @@ func TestUnreadableMessages(t *testing.T) {
 }
 
 func TestUnreadableState(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	r := newUnreadableRig(t)
 	unblock := r.block("state")
@@ -224,6 +226,7 @@ func TestHealthWithDamagedStates(t *testing.T) {
 }
 
 func TestUndecodableConsumer(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	r := newUnreadableRig(t)
 	change := func(f func(*store.Stream)) {

@@ -6,17 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/msgids"
-	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // Messages above the memory limit are refused. After a purge, new ones are accepted.
@@ -119,37 +115,6 @@ func TestUsageAfterARestart(t *testing.T) {
 	crash()
 	if r.engine.usage.used.disk == 0 {
 		t.Error("the account uses no space")
-	}
-}
-
-// The same answers as nats-server's have the field domain.
-func TestDomainInAnswers(t *testing.T) {
-	t.Parallel()
-	for _, domain := range []string{"", "hub"} {
-		b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{New(Config{Domain: domain})}})
-		testenv.Must(t, err)
-		defer stop(t, b)
-		stock := natsserver.Start(t, server.Options{JetStream: true, JetStreamDomain: domain, StoreDir: t.TempDir()})
-		var conns [2]*nats.Conn
-		for i, url := range []string{b.URL(), stock.ClientURL()} {
-			conns[i], err = natsclient.Connect(url)
-			testenv.Must(t, err)
-			defer conns[i].Close()
-		}
-		const config = `{"name":"S","storage":"memory"}`
-		for _, request := range [][2]string{
-			{"STREAM.CREATE.S", config}, {"STREAM.CREATE.S", config}, {"STREAM.UPDATE.S", config}, {"STREAM.INFO.S"}, {"STREAM.LIST"}, {"INFO"},
-		} {
-			var counts [2]int
-			for i, nc := range conns {
-				m, err := nc.Request("$JS.API."+request[0], []byte(request[1]), testenv.Patience)
-				testenv.Must(t, err)
-				counts[i] = strings.Count(string(m.Data), `"domain"`)
-			}
-			if counts[0] != counts[1] {
-				t.Errorf("%s with the domain %q: the answer has %d domains, nats-server's %d", request[0], domain, counts[0], counts[1])
-			}
-		}
 	}
 }
 

@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"context"
+	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"testing"
@@ -53,3 +54,5 @@ func connect(t testing.TB, url string) *nats.Conn {
 	t.Cleanup(nc.Close)
 	return nc
 }
+
+func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }

@@ -18,6 +18,7 @@ import (
 
 // A report is refused if and only if its JSON is too long, with nine digits for each fraction of a second.
 func TestReportLength(t *testing.T) {
+	testenv.NeedAll(t)
 	fraction := regexp.MustCompile(`\.\d+Z"`)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

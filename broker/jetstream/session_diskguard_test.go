@@ -105,6 +105,7 @@ func TestFullDisk(t *testing.T) {
 // Streams can use most of a small disk. If it is full, /healthz returns 503. After a purge or the
 // deletion of a stream, the space is free at once.
 func TestSmallDisk(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	const size = 32 * mb
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {

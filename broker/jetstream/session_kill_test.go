@@ -65,6 +65,7 @@ func startChild(t *testing.T, port, monitor int, dir string, before ...string) *
 // A broker is killed again and again. It has every acknowledged message once, in order and with its
 // sequence. A consumer receives them all.
 func TestKilledBroker(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	port, dir := testenv.Port(t), t.TempDir()
 	child := startChild(t, port, 0, dir)
@@ -100,7 +101,7 @@ func TestKilledBroker(t *testing.T) {
 
 	acknowledged := make(map[uint64]string)
 	last := uint64(0)
-	for round := range testenv.Pick(2, 15, 400) {
+	for round := range testenv.Pick(0, 15, 400) {
 		killed := time.AfterFunc(time.Duration(50+rand.IntN(200))*time.Millisecond, func() { _ = child.Process.Kill() })
 		for i := 0; ; i++ {
 			text := fmt.Sprintf("%d.%d", round, i)

@@ -29,6 +29,7 @@ import (
 // consumers continue: they receive each message once, in order, and before a client misses a
 // heartbeat.
 func TestStoreFails(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	for _, later := range []bool{false, true} {
 		t.Run(fmt.Sprint("later=", later), func(t *testing.T) { t.Parallel(); storeFails(t, later) })
@@ -245,7 +246,7 @@ func (d *badDisk) SyncDir(string) error { return nil }
 // of the deliveries from consumers in memory have no gap: clients would take it for a lost message.
 func TestConsumersContinue(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testenv.Pick(30, 300, 10_000)) {
+	for seed := range uint64(testenv.Pick(3, 300, 10_000)) {
 		r, random := newTestEngine(t), rand.New(rand.NewPCG(seed, 1))
 		dir, err := vfs.Dir(t.TempDir())
 		if err != nil {

@@ -1,3 +1,5 @@
+//go:build slow
+
 package jetstream
 
 import (
@@ -146,11 +148,10 @@ func TestOriginInNATSServer(t *testing.T) {
 	l.engine.runTimers()
 	l.expectCopy("A", "1:a 2:b 3:lost 4:d", 10045)
 	l.awaitContent("A", "1:a 2:b 3:lost 4:d 5:new")
-	if testenv.Pick(false, true, true) { // nats-server asks for the acks after a second
-		l.await("A", func(*stream) bool {
-			return ask(t, l.nc, "$JS.API.STREAM.INFO.O")["state"].(map[string]any)["messages"] == 0.0
-		})
-	}
+	// nats-server asks for the acks after a second.
+	l.await("A", func(*stream) bool {
+		return ask(t, l.nc, "$JS.API.STREAM.INFO.O")["state"].(map[string]any)["messages"] == 0.0
+	})
 
 	ask(t, l.nc, `$JS.API.CONSUMER.CREATE.KEPT.c {"stream_name":"KEPT","config":{"durable_name":"c","deliver_subject":"given","ack_policy":"flow_control"}}`)
 	ask(t, l.nc, "KEPT k")

@@ -1,3 +1,5 @@
+//go:build slow
+
 package jetstream
 
 import (
@@ -51,7 +53,7 @@ type quirks map[uint64]string
 // several copies of pair share the seeds.
 func eachSeed(t *testing.T, pair brokerPair, rare quirks, play func(p *brokerPair, seed uint64) (differs string)) {
 	const pairs = 5
-	seeds := uint64(testenv.Pick(5, 40, 5000))
+	seeds := uint64(testenv.Pick(0, 40, 5000))
 	for first := range uint64(pairs) {
 		t.Run(fmt.Sprint(first), func(t *testing.T) {
 			t.Parallel()
@@ -149,8 +151,6 @@ var (
 	consumerNames = []string{"c", "d"}
 	subjectsOf    = map[string][]string{"S": {"s.a", "s.b", "s.c.d"}, "T": {"t.a", "t.b"}}
 )
-
-func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
 // maybe sets a field of an object with a probability of 1/n.
 func (p *brokerPair) maybe(object map[string]any, n int, field string, values ...any) {

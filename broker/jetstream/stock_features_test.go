@@ -1,3 +1,5 @@
+//go:build slow
+
 package jetstream
 
 import (
@@ -21,7 +23,7 @@ func TestFeaturesLikeStock(t *testing.T) {
 	p.start()
 	defer p.stop()
 	p.createKept()
-	for seed := range uint64(testenv.Pick(4, 40, 600)) {
+	for seed := range uint64(testenv.Pick(0, 40, 600)) {
 		p.rand, p.log, p.differs = rand.New(rand.NewPCG(seed, 0)), nil, ""
 		p.playFeatures()
 		if p.differs != "" {

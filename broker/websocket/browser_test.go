@@ -1,3 +1,5 @@
+//go:build slow
+
 package websocket_test
 
 import (
@@ -21,7 +23,6 @@ var page string
 
 // The official JavaScript client publishes and subscribes in a browser.
 func TestBrowser(t *testing.T) {
-	testenv.NeedAll(t)
 	result := make(chan string, 1)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/{$}", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, page) })

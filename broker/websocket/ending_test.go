@@ -1,3 +1,5 @@
+//go:build slow
+
 package websocket_test
 
 import (
@@ -140,21 +142,4 @@ func TestBrokenConnectionsAreClosed(t *testing.T) {
 	}
 	testenv.Eventually(t, "the end of the clients", func() bool { return b.NumClients() <= 1 })
 	testenv.Eventually(t, "closed sockets", func() bool { return openFiles() <= before+clients/4 })
-}
-
-func readFrame(in io.Reader) (ws.OpCode, []byte, error) {
-	h, err := ws.ReadHeader(in)
-	if err != nil {
-		return 0, nil, err
-	}
-	payload := make([]byte, h.Length)
-	n, err := io.ReadFull(in, payload)
-	return h.OpCode, payload[:n], err
-}
-
-func withBuffered(conn net.Conn, early *bufio.Reader) io.Reader {
-	if early == nil {
-		return conn
-	}
-	return io.MultiReader(early, conn)
 }

@@ -173,3 +173,20 @@ func BenchmarkDelivery(b *testing.B) {
 		remaining -= h.Length
 	}
 }
+
+func readFrame(in io.Reader) (ws.OpCode, []byte, error) {
+	h, err := ws.ReadHeader(in)
+	if err != nil {
+		return 0, nil, err
+	}
+	payload := make([]byte, h.Length)
+	n, err := io.ReadFull(in, payload)
+	return h.OpCode, payload[:n], err
+}
+
+func withBuffered(conn net.Conn, early *bufio.Reader) io.Reader {
+	if early == nil {
+		return conn
+	}
+	return io.MultiReader(early, conn)
+}

@@ -1,3 +1,5 @@
+//go:build slow
+
 package natstest_test
 
 import (

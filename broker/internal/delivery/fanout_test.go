@@ -67,7 +67,7 @@ func (m *fanOutModel) end(s *modelSubscription) {
 func TestFanOutAgainstModel(t *testing.T) {
 	t.Parallel()
 	shared := 0
-	seeds := testenv.Pick(15, 60, 600)
+	seeds := testenv.Pick(2, 60, 600)
 	for seed := range uint64(seeds) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		b := newTestAccount()

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 const viaFar = "_GR_.123456.abcdef."
@@ -60,6 +62,7 @@ func TestSubscriptionOfTheRequesterEndsTheGatewayPrefix(t *testing.T) {
 }
 
 func TestGatewayPrefixOfAKnownInboxAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	hub := joinPeer(t, newTestAccount(), KindHub, PeerTerms{MaxSubscriptions: 1})
 	hub.send("LS+ _INBOX.a.*\r\n")
 	prefixed, n := make([]byte, 0, 100), int64(0)
@@ -74,6 +77,7 @@ func TestGatewayPrefixOfAKnownInboxAllocatesNothing(t *testing.T) {
 }
 
 func TestGatewayRepliesAreLimited(t *testing.T) {
+	testenv.NeedAll(t)
 	var terms PeerTerms
 	terms.Exports.Deny = []string{"secret"}
 	leaf := joinPeer(t, newTestAccount(), KindLeafNode, terms)

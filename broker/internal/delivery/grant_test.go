@@ -9,11 +9,13 @@ import (
 
 	"vigil/broker/internal/permit"
 	"vigil/internal/subject"
+	"vigil/internal/testsupport/testenv"
 )
 
 // With random permissions and subscriptions, clients only receive and publish messages whose
 // subjects are allowed and not denied. Queue groups are included.
 func TestRandomPermissions(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	pattern := func() string {

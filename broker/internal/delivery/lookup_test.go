@@ -54,6 +54,7 @@ func TestStagedBuffersAreBounded(t *testing.T) {
 // A publisher that hardly uses a subject twice stops caching routes. All subscribers still get
 // their messages, and an UNSUB with a maximum is still exact.
 func TestLookupsWithoutCache(t *testing.T) {
+	testenv.NeedAll(t)
 	b := newTestAccount()
 	sub := addClient(t, b, 2, connectLine+"SUB s.*.x 1\r\nSUB s.> q 2\r\n")
 	pub := addClient(t, b, 1, connectLine+"SUB s.*.x 1\r\n")

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // A client joins and leaves a queue group. Publishers keep their routes, and no other group is
@@ -72,6 +74,7 @@ func TestPublishersKeepNoMembers(t *testing.T) {
 
 // All members of a queue group get the same share of the messages, whatever their subject.
 func TestMembersGetEqualShares(t *testing.T) {
+	testenv.NeedAll(t)
 	for _, suspect := range []bool{false, true} {
 		b := newTestAccount()
 		var members []*testClient

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/service"
+	"vigil/internal/testsupport/testenv"
 )
 
 // hugeSource has more streams, subscriptions of leaf nodes and names of accounts than fit into an answer.
@@ -37,6 +38,7 @@ func (hugeSource) Streams(q service.StreamQuery) *service.StreamReport {
 }
 
 func TestLongAnswersAreRefused(t *testing.T) {
+	testenv.NeedAll(t)
 	m := New(Server{JetStream: true}, hugeSource{name: strings.Repeat("x", 1<<20)})
 	handler := m.HTTPServer(nil, slog.New(slog.DiscardHandler)).handler()
 	for path, want := range map[string]int{
@@ -79,6 +81,7 @@ func (s fullSource) Leaves() []Leaf {
 }
 
 func TestFullAnswersPassTheLastCheck(t *testing.T) {
+	testenv.NeedAll(t)
 	name := strings.Repeat("x", 1<<20)
 	m := New(Server{ID: name[:56], Name: name[:5000], JetStream: true}, fullSource{hugeSource{name: name}})
 	for _, request := range []string{"JSZ", "CONNZ"} {

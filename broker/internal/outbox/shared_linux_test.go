@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/netpoll"
+	"vigil/internal/testsupport/testenv"
 )
 
 // memoryFiles returns the number of open files from newMemoryFile.
@@ -116,6 +117,7 @@ func TestSharedOutputToAClosedPeer(t *testing.T) {
 }
 
 func TestSharedOutputAllocatesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	s, peer := socketPair(t)
 	output, got := make([]byte, minSharedBytes), make([]byte, minSharedBytes)
 	allocations := testing.AllocsPerRun(20, func() {

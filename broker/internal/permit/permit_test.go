@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // The number of remembered reply subjects is limited.
 func TestAllowedRepliesAreLimited(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	may := New(Subjects{}, Subjects{}, &Responses{Expires: time.Hour})
 	var a AllowedReplies

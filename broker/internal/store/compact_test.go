@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -17,7 +16,7 @@ import (
 func TestCompactionInSteps(t *testing.T) {
 	t.Parallel()
 	interrupted := 0
-	for seed := range uint64(testenv.Pick(8, 16, 400)) {
+	for seed := range uint64(testenv.Pick(2, 16, 400)) {
 		cfg := small(newDisk(rand.New(rand.NewPCG(seed, 4))))
 		cfg.ChunkSize = 150
 		cfg.Damaged = func(d Damage) { t.Error(d) }

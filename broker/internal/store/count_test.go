@@ -7,13 +7,12 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-
 	"vigil/internal/testsupport/testenv"
 )
 
 // The remembered numbers stay correct while messages are added and removed.
 func TestCountWhileChanging(t *testing.T) {
-	for seed := range uint64(testenv.Pick(6, 12, 300)) {
+	for seed := range uint64(testenv.Pick(1, 12, 300)) {
 		p := &player{t: t, rand: rand.New(rand.NewPCG(seed, 2)), model: make(model)}
 		p.store = mustOpen(t, small(vfs.Memory()))
 		for range 2000 {

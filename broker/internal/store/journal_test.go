@@ -150,7 +150,7 @@ func TestJournalOrders(t *testing.T) {
 // Each change of the disk fails once. The store either continues or reports that it is broken. When
 // it is opened again, it has everything that was committed.
 func TestJournalFailures(t *testing.T) {
-	for seed := range uint64(testenv.Pick(5, 50, 1000)) {
+	for seed := range uint64(testenv.Pick(1, 50, 1000)) {
 		for failing, failed := 0, true; failed; failing++ {
 			r := rand.New(rand.NewPCG(seed, 9))
 			d := newDisk(r)

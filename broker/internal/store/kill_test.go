@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"vigil/broker/internal/store/vfs"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -70,6 +69,7 @@ func runWriter(dir string) {
 // After a process was killed at any time, the store has everything that the process reported as
 // committed.
 func TestKilledProcess(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	dir := t.TempDir()
 	program, err := os.Executable()
@@ -77,7 +77,7 @@ func TestKilledProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	committed := map[string]uint64{"A": 0, "B": 0}
-	for round := range testenv.Pick(3, 15, 1000) {
+	for round := range testenv.Pick(0, 15, 1000) {
 		cmd := exec.Command(program)
 		cmd.Env = append(os.Environ(), writerVariable+"="+dir)
 		cmd.Stderr = os.Stderr

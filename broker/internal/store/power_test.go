@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -175,6 +174,7 @@ func TestKilledInCheckpoint(t *testing.T) {
 // The process is killed during a checkpoint, the store is opened again, and then the power fails.
 // The files for the last durable states must still be there.
 func TestKilledBeforePowerCut(t *testing.T) {
+	testenv.NeedAll(t)
 	for n := range 400 {
 		steps := 120 + n%40 // the first checkpoint that removes files
 		d := newDisk(rand.New(rand.NewPCG(uint64(n), 12)))

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
+	"vigil/internal/testsupport/testenv"
 )
 
 func encodeState(st *Stream) []byte { return contentOf(st.snapshot(st.savedPosition)) }
@@ -68,6 +69,7 @@ func TestCheckpointInSteps(t *testing.T) {
 // A checkpoint takes the snapshots of many streams in several calls of Take. Meanwhile, streams get small and large
 // messages or are removed. The power fails after one of these calls.
 func TestCheckpointOfManyStreams(t *testing.T) {
+	testenv.NeedAll(t)
 	const streams = 12
 	for cut := 1; cut <= 3*streams; cut++ {
 		d := newDisk(rand.New(rand.NewPCG(1, uint64(cut))))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"vigil/internal/subject"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 
@@ -67,6 +68,7 @@ func compareMatch(t *testing.T, r *List[int], n listRouter, published string) (f
 // TestRouterAgainstOracle inserts, removes and matches random subjects, and compares the list
 // with a listRouter. The subjects have so few different tokens that they often share them.
 func TestRouterAgainstOracle(t *testing.T) {
+	testenv.NeedAll(t)
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		var tree List[int]

@@ -1,0 +1,260 @@
+//go:build slow
+
+package conformance
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
+)
+
+// pausedHub accepts leaf nodes, and answers only their first PING. Its kernel acknowledges the others.
+type pausedHub struct {
+	url      string
+	loggedIn chan net.Conn
+}
+
+// pongDelay is far more than a round trip on loopback. PONGs count as alike if a busy machine delays them by less than
+// half of it.
+const pongDelay = 150 * time.Millisecond
+
+// startPausedHub starts a hub whose INFO has the given further fields. If isAlone is set, it accepts only one connection.
+func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {
+	var lc net.ListenConfig
+	lc.SetMultipathTCP(false) // packet filters do not work on MPTCP sockets
+	listener, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	t.Cleanup(func() { _ = listener.Close() })
+	hub := pausedHub{"nats-leaf://" + listener.Addr().String(), make(chan net.Conn, 1)}
+	go func() { // ends with the listener, and with the leaf node's connection
+		for more := true; more; more = !isAlone {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			t.Cleanup(func() { _ = conn.Close() })
+			fmt.Fprintf(conn, `INFO {%s"headers":true,"server_id":%q}`+"\r\n", fields, hub.url)
+			for lines := bufio.NewScanner(conn); lines.Scan(); {
+				if strings.HasPrefix(lines.Text(), "CONNECT") {
+					fmt.Fprint(conn, "INFO {}\r\n")
+				}
+				if lines.Text() == "PING" {
+					time.Sleep(pongDelay) // the leaf node compares this with the kernel's round trip
+					fmt.Fprint(conn, "PONG\r\n")
+					hub.loggedIn <- conn
+					return
+				}
+			}
+		}
+	}()
+	return hub
+}
+
+func TestLeafWaitsForPausedHub(t *testing.T) {
+	const waiting, lost = "waiting for the paused server", "lost the hub"
+	begin := func(t *testing.T, wait time.Duration, urls ...string) *leafLog {
+		t.Parallel()
+		remote := broker.LeafRemote{URLs: urls, DetectionTime: 400 * time.Millisecond, PausedWait: wait}
+		_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{remote}})
+		return log
+	}
+	t.Run("it continues", func(t *testing.T) {
+		paused, other := startPausedHub(t, "", true), startPausedHub(t, "", false)
+		log := begin(t, patience, paused.url, other.url)
+		conn := testenv.Await(t, "the leaf node", paused.loggedIn)
+		log.await(t, waiting, 1)
+		fmt.Fprint(conn, "PONG\r\n")
+		log.await(t, "answers again", 1)
+		log.await(t, waiting, 2)
+		if strings.Contains(log.String(), lost) {
+			t.Error(log)
+		}
+	})
+	t.Run("another server takes over", func(t *testing.T) {
+		paused, other := startPausedHub(t, "", true), startPausedHub(t, "", false)
+		log := begin(t, 100*time.Millisecond, paused.url, other.url)
+		log.await(t, waiting, 1)
+		testenv.Await(t, "the leaf node at the other hub", other.loggedIn)
+	})
+	for name, c := range map[string]struct {
+		fields string
+		wait   time.Duration
+	}{"turned off": {"", -1}, "behind a tunnel": {`"port":1,`, patience}, "behind a sidecar": {`"client_ip":"192.0.2.7",`, patience}} {
+		t.Run(name, func(t *testing.T) {
+			log := begin(t, c.wait, startPausedHub(t, c.fields, true).url)
+			log.await(t, lost, 1)
+			if strings.Contains(log.String(), waiting) {
+				t.Error(log)
+			}
+		})
+	}
+}
+
+// leafProxy is a TCP proxy to a port for leaf nodes. After stall is closed, it discards the data, as for a dead server.
+type leafProxy struct {
+	url   string
+	stall chan struct{}
+}
+
+func startLeafProxy(t *testing.T, target string) leafProxy {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	t.Cleanup(func() { _ = listener.Close() })
+	out, err := net.Dial("tcp", target)
+	testenv.Must(t, err)
+	t.Cleanup(func() { _ = out.Close() })
+	p := leafProxy{"nats-leaf://" + listener.Addr().String(), make(chan struct{})}
+	pass := func(to, from net.Conn) { // ends when from is closed
+		for buf := make([]byte, 4096); ; {
+			n, err := from.Read(buf)
+			select {
+			case <-p.stall:
+			default:
+				_, _ = to.Write(buf[:n])
+			}
+			if err != nil {
+				return
+			}
+		}
+	}
+	go func() {
+		if in, err := listener.Accept(); err == nil {
+			defer in.Close()
+			go pass(in, out)
+			pass(out, in)
+		}
+	}()
+	return p
+}
+
+// Two brokers find a proxy between them by the ports that they see, so neither of them waits.
+func TestLeafBrokersDetectProxy(t *testing.T) {
+	t.Parallel()
+	const detection = time.Second
+	hub, hubLog := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafPort: &broker.LeafPort{
+		Port: broker.RandomPort, DetectionTime: detection, AuthTimeout: patience,
+	}})
+	proxy := startLeafProxy(t, hub.LeafAddr().String())
+	_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{{URLs: []string{proxy.url}, DetectionTime: detection}}})
+	log.await(t, "connected to the hub", 1)
+	close(proxy.stall)
+	log.await(t, "lost the hub", 1)
+	hubLog.await(t, "lost a leaf node", 1)
+	if both := log.String() + hubLog.String(); strings.Contains(both, "waiting for") {
+		t.Error(both)
+	}
+}
+
+// Slow PONGs after a quick TCP handshake show a proxy. The broker asks for them even while other data arrives.
+func TestLeafDetectsProxyByRoundTrips(t *testing.T) {
+	t.Parallel()
+	hub := startPausedHub(t, "", true)
+	remote := broker.LeafRemote{URLs: []string{hub.url}, DetectionTime: 600 * time.Millisecond, PausedWait: patience}
+	_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{remote}})
+	conn := testenv.Await(t, "the leaf node", hub.loggedIn)
+	testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
+	stop := make(chan struct{})
+	go func() { // ends with stop
+		for {
+			select {
+			case <-stop:
+				return
+			case <-time.After(10 * time.Millisecond):
+				fmt.Fprint(conn, "INFO {}\r\n")
+			}
+		}
+	}()
+	// Four PONGs must take about the same time, and a busy machine delays some.
+	for pongs, lines := 1, bufio.NewScanner(conn); pongs < 10 && lines.Scan(); {
+		if lines.Text() == "PING" {
+			time.Sleep(pongDelay) // the leaf node compares this with the kernel's round trip
+			fmt.Fprint(conn, "PONG\r\n")
+			pongs++
+		}
+	}
+	close(stop)
+	log.await(t, "lost the hub", 1)
+	if strings.Contains(log.String(), "waiting for") {
+		t.Error(log)
+	}
+}
+
+// setDropping makes the kernel drop all packets that arrive for a connection, or ends that.
+func setDropping(t *testing.T, conn net.Conn, drop bool) {
+	raw, err := conn.(syscall.Conn).SyscallConn()
+	testenv.Must(t, err)
+	testenv.Must(t, raw.Control(func(fd uintptr) {
+		if drop {
+			nothing := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}
+			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &nothing})
+		} else {
+			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)
+		}
+	}))
+	testenv.Must(t, err)
+}
+
+func TestLeafInNetworkCut(t *testing.T) {
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
+	// begin returns after the leaf node has reported the loss. conn is the hub's end of the connection.
+	begin := func(t *testing.T, fields string, wait time.Duration, otherURLs ...string) (b *broker.Broker, log *leafLog, conn net.Conn) {
+		t.Parallel()
+		hub, cfg := startPausedHub(t, fields, true), leafConfig(t, "")
+		cfg.LeafRemotes = []broker.LeafRemote{{URLs: append([]string{hub.url}, otherURLs...), DetectionTime: 600 * time.Millisecond, PausedWait: wait}}
+		b, log = startLeaf(t, cfg)
+		conn = testenv.Await(t, "the leaf node", hub.loggedIn)
+		testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
+		setDropping(t, conn, true)
+		fmt.Fprint(conn, "LS+ a\r\n")
+		log.await(t, "lost the hub", 1)
+		return b, log, conn
+	}
+	t.Run("the network works again", func(t *testing.T) {
+		b, log, conn := begin(t, "", time.Hour)
+		if n := (monitorClient{t, "http://" + b.MonitorAddr().String()}).varz().Leafs; n != 0 {
+			t.Errorf("/varz shows %d connections during the cut", n)
+		}
+		nc := dialURL(t, b.Addr().String())
+		testenv.Must(t, nc.Publish("a", []byte("kept")))
+		testenv.Must(t, nc.Flush())
+		setDropping(t, conn, false)
+		for lines := bufio.NewScanner(conn); lines.Text() != "kept"; {
+			if !lines.Scan() {
+				t.Fatal("the message is lost: ", lines.Err())
+			}
+			fmt.Fprint(conn, "PONG\r\n")
+		}
+		log.await(t, "reached the hub again", 1)
+	})
+	t.Run("another server answers", func(t *testing.T) {
+		other := startPausedHub(t, "", true) // the connection of the search must be used for the login
+		_, log, _ := begin(t, "", time.Hour, other.url)
+		log.await(t, "reached the hub again", 1)
+		if n := strings.Count(log.String(), "lost the hub"); n != 1 {
+			t.Error(log)
+		}
+	})
+	for name, c := range map[string]struct {
+		fields string
+		wait   time.Duration
+	}{
+		"no server answers":           {"", 100 * time.Millisecond},
+		"the hub closes its end":      {`"git_commit":"vigil",`, time.Hour},
+		"an older hub closes its end": {`"closes_stale":true,`, time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, log, _ := begin(t, c.fields, c.wait)
+			log.await(t, "cannot connect to the hub", 1)
+		})
+	}
+}

@@ -1,0 +1,57 @@
+package conformance
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker"
+	"vigil/broker/jetstream"
+	"vigil/internal/testsupport/testenv"
+)
+
+func TestLimitsOfClientsDoNotApplyToStreams(t *testing.T) {
+	dir := t.TempDir()
+	config := func() broker.Config {
+		return broker.Config{MaxControlLine: 512, MaxSubTokens: 3, Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: dir})}}
+	}
+	b := start(t, config())
+	nc := dialNATS(t, b)
+	js := streamsOf(t, nc, "")
+	_, err := js.AddStream(&nats.StreamConfig{Name: "S", Subjects: []string{"s.a.b.*", strings.Repeat("x", 5000)},
+		RePublish: &nats.RePublish{Source: "s.a.b.*", Destination: "r.{{wildcard(1)}}"}})
+	testenv.Must(t, err)
+	republished := leafPair{t: t}.subscribe(nc, "r.*", "")
+	subject := "s.a.b." + strings.Repeat("x", 450)
+	_, err = js.Publish(subject, nil)
+	testenv.Must(t, err)
+	_, err = republished.NextMsg(patience)
+	testenv.Must(t, err)
+	testenv.Must(t, b.Shutdown(t.Context()))
+
+	js = streamsOf(t, dialNATS(t, start(t, config())), "")
+	pull, err := js.PullSubscribe("", "c", nats.BindStream("S"))
+	testenv.Must(t, err)
+	batch, err := pull.Fetch(1, nats.MaxWait(patience))
+	testenv.Must(t, err)
+	if batch[0].Subject != subject {
+		t.Errorf("got the subject %s", batch[0].Subject)
+	}
+	testenv.Must(t, batch[0].AckSync(nats.AckWait(patience)))
+}
+
+// The lines to and from the streams are longer than the one from the leaf node. The ack would be too long for the leaf node.
+func TestLongestLineOfALeafNode(t *testing.T) {
+	cfg := hubConfig(t, "", "")
+	cfg.Participants = []broker.Participant{jetstream.New(jetstream.Config{Domain: "hub"})}
+	hub, log := startLeaf(t, cfg)
+	name := strings.Repeat("S", 200)
+	addStream(t, dialURL(t, hub.URL()), nats.StreamConfig{Name: name, Subjects: []string{"s"}})
+	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`)
+	leaf.write("LS+ in.*\r\nLMSG s in." + strings.Repeat("x", 65_500) + " 0\r\n\r\nLMSG s in.short 0\r\n\r\n")
+	if lines := leaf.linesUntil(t, `"seq":2`); strings.Count(lines, "LMSG ") != 1 {
+		t.Errorf("the leaf node got %d bytes, want only the short ack", len(lines))
+	}
+	log.await(t, "too long for a leaf connection", 1)
+}
