@@ -251,6 +251,7 @@ func TestSocketHalfClosedIsServedToItsEnd(t *testing.T) {
 						t.Fatalf("%d messages: %v after %.300q", messages, err, got)
 					}
 					_, replies, _ := strings.Cut(string(got), "PONG\r\n")
+					replies = strings.Replace(replies, "PING\r\n", "", 1) // the broker sends its first PING after 2 s
 					if rest := removeInfo(replies); rest != strings.Repeat(reply, messages)+"PONG\r\n" {
 						t.Fatalf("%d messages: got %d bytes, %.300q", messages, len(rest), rest)
 					}
