@@ -156,7 +156,7 @@ var bans = []ban{
 	// 1. The clients and the broker are tested against nats-server and nats.go, so that their faults cannot match.
 	{"the clients work with any server", clientPackages, oneOf(brokerPackages...)},
 	{"the broker works with any client", brokerPackages, oneOf(clientPackages...)},
-	// 2. nats-server is ten times as large as Vigil.
+	// 2. Programs that use Vigil must not inherit nats-server.
 	{"only the lab and natstest link nats-server", []string{"examples/...", "guard"}, oneOf("github.com/nats-io/nats-server/...")},
 	{
 		"only the guard, the lab and natstest link nats-server or nats.go",
@@ -256,7 +256,7 @@ func TestPure(t *testing.T) {
 	marked := 0
 	for path, p := range list(t, "./...") {
 		for _, file := range p.GoFiles {
-			name := filepath.Join(root, strings.TrimPrefix(path, "vigil/"), file)
+			name := filepath.Join(root, strings.TrimPrefix(path+"/", "vigil/"), file)
 			source, err := os.ReadFile(name)
 			if err != nil {
 				t.Fatal(err)
