@@ -96,7 +96,7 @@ func (p *plan) check(now time.Time, s signs) decision {
 	d := decision{ping: action == heartbeat.Probe, suspect: p.detector.State() == heartbeat.StateSuspect, silence: -1}
 
 	p.checkReport(now, s, stalled, &d)
-	p.checkFirstPing(now, s, &d)
+	p.checkFirstPing(now, s, stalled, &d)
 	p.checkMember(now, s, &d)
 	hostAction := p.checkHost(now, s)
 	d.ping = d.ping || hostAction == heartbeat.Probe
@@ -141,12 +141,12 @@ func (p *plan) nextReport() time.Time {
 }
 
 // checkFirstPing adds the first PING to d if it is due, or postpones it.
-func (p *plan) checkFirstPing(now time.Time, s signs, d *decision) {
+func (p *plan) checkFirstPing(now time.Time, s signs, stalled bool, d *decision) {
 	if !hasCome(p.firstPing, now) {
 		return
 	}
 	handled := s.firstOpHandled
-	if handled.IsZero() { // it cannot be handled before now
+	if handled.IsZero() || stalled { // a stall can come between the CONNECT and the PING that follows it
 		handled = now
 	}
 	switch {
