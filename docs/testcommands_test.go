@@ -15,7 +15,7 @@ import (
 
 var (
 	// run_tests is a function of the scripts in .ci, which adds the tag.
-	testCommand  = regexp.MustCompile("(?:VIGIL_TEST=\\w+ )?(?:go test|run_tests) [^`#\n]*")
+	testCommand  = regexp.MustCompile("(?:VIGIL_TEST=\\w+ )?(?:go test|run_tests) [^`#;\n]*")
 	argument     = regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
 	testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Benchmark|Fuzz|Example)\w*)\(`)
 )

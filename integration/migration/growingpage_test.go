@@ -16,9 +16,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/integration/internal/cluster"
 	"vigil/integration/internal/commands"
 	"vigil/integration/internal/rig"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/cluster"
 	"vigil/integration/internal/rig"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/integration/internal/cluster"
 	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )

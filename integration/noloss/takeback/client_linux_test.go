@@ -19,7 +19,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/programs/proxy"
 	"vigil/internal/testsupport/testenv"

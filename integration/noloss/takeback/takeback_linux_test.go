@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )

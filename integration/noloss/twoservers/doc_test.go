@@ -15,7 +15,7 @@ import (
 	"os"
 	"testing"
 
-	processes "vigil/integration/internal/cluster"
+	processes "vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	processes "vigil/integration/internal/cluster"
+	processes "vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )

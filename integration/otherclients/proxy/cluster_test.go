@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsclient"
 )

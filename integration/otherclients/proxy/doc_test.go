@@ -30,8 +30,8 @@ import (
 	"os"
 	"testing"
 
-	"vigil/integration/internal/cluster"
 	"vigil/integration/internal/commands"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
 	"vigil/internal/testsupport/testenv"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/integration/internal/cluster"
 	"vigil/internal/client/lines"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )

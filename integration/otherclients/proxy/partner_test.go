@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 

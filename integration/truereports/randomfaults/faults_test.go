@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )

@@ -11,7 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 

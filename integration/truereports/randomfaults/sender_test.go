@@ -16,7 +16,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"

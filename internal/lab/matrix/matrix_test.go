@@ -188,7 +188,7 @@ func TestMatrix(t *testing.T) {
 }
 
 // checkVerdict checks that no trial has failed, and that Vigil's subscriber has kept its promises. Only
-// integration/promise checks its detection time.
+// integration/detection/twoseconds checks its detection time.
 func checkVerdict(t *testing.T, found Findings) {
 	t.Helper()
 	found.Cells = slices.DeleteFunc(slices.Clone(found.Cells), func(c Cell) bool { return strings.HasPrefix(c.Broken, "detected ") })

@@ -3,7 +3,7 @@
 // Package serversettings_test measures two settings that end a dead server's share of a queue group, and their prices.
 // It uses only nats-server and nats.go, and prints the measurements for docs/performance.md.
 //
-//	VIGIL_TEST=long go test -tags slow -v -timeout 30m ./integration/serversettings
+//	VIGIL_TEST=long go test -tags slow -v -timeout 30m ./internal/lab/serversettings
 package serversettings_test
 
 import (
@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
