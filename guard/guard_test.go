@@ -23,7 +23,7 @@ var brokers = map[string]func(testing.TB, brokertest.Config) *brokertest.Broker{
 }
 
 // checkLoss checks the events after a server has vanished and come back. How soon the loss was detected is checked
-// by integration/promise.
+// by integration/detection/twoseconds.
 func checkLoss(t *testing.T, r *record) {
 	t.Helper()
 	resumed := r.awaitGap()

@@ -15,7 +15,7 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
-// These tests have one server. Those with a cluster are in integration/twoservers.
+// These tests have one server. Those with a cluster are in integration/noloss/twoservers.
 
 func publishNumbers(t *testing.T, nc *nats.Conn, n int) {
 	t.Helper()

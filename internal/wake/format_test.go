@@ -12,7 +12,7 @@ import (
 	"vigil/internal/wake/pairs"
 )
 
-// No test of this package opens a socket. Those with packets are in integration/wake.
+// No test of this package opens a socket. Those with packets are in integration/reconnect/wake.
 
 func pairOf(local, remote string) pairs.Pair {
 	return pairs.Pair{Local: netip.MustParseAddrPort(local), Remote: netip.MustParseAddrPort(remote)}
