@@ -108,7 +108,7 @@ func buildWithAlteredNATS(t *testing.T, alter func(source string) string) string
 	source := testenv.MustGet[[]byte](t)(os.ReadFile(file))
 	testenv.Must(t, os.WriteFile(file, []byte(alter(string(source))), 0o600))
 	program := filepath.Join(dir, "guard.test")
-	mustGo(t, "test", "-c", "-vet=off", "-mod=mod", "-modfile="+replaceNATS(t, dir), "-o", program, "./guard")
+	mustGo(t, "test", "-tags=slow", "-c", "-vet=off", "-mod=mod", "-modfile="+replaceNATS(t, dir), "-o", program, "./guard")
 	return program
 }
 

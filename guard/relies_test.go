@@ -135,7 +135,7 @@ func TestNATSGoVersions(t *testing.T) {
 				t.Skip("SKIP: all other tests run with this one")
 			}
 			mod := replaceNATS(t, natsModule+"@"+version)
-			out, err := runGo(t, "test", "-count=1", "-mod=mod", "-modfile="+mod, "-skip=^TestNATSGoVersions$", "./guard/...", "./integration/noloss/twoservers")
+			out, err := runGo(t, "test", "-tags=slow", "-count=1", "-mod=mod", "-modfile="+mod, "-skip=^TestNATSGoVersions$", "./guard/...", "./integration/noloss/twoservers")
 			if err != nil {
 				t.Errorf("with nats.go %s: %v:\n%s", version, err, out)
 			}
@@ -155,7 +155,7 @@ func TestCheckAcceptsEachRelease(t *testing.T) {
 	for _, version := range releases[oldest:] {
 		t.Run(version, func(t *testing.T) {
 			mod := replaceNATS(t, natsModule+"@"+version)
-			out, err := runGo(t, "test", "-count=1", "-mod=mod", "-modfile="+mod, "./guard/internal/natsprivate")
+			out, err := runGo(t, "test", "-tags=slow", "-count=1", "-mod=mod", "-modfile="+mod, "./guard/internal/natsprivate")
 			if err != nil {
 				t.Errorf("with nats.go %s: %v:\n%s", version, err, out)
 			}
