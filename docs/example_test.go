@@ -70,7 +70,7 @@ func embed(ctx context.Context, use func(url string, nc *nats.Conn) error) error
 	if err != nil {
 		return err
 	}
-	defer b.Shutdown(context.Background()) // a context that is done drops the queued messages
+	defer b.Shutdown(context.Background())               // a context that is done drops the queued messages
 	nc, err := nats.Connect("", nats.InProcessServer(b)) // from elsewhere: b.URL()
 	if err != nil {
 		return err

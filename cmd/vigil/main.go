@@ -16,8 +16,8 @@
 // The clients work with Vigil's broker and with any other NATS server. They accept the flags, the
 // environment variables and the contexts (named servers and logins) of the nats tool.
 //
-// The commands are in the packages below internal, with the tests of their parts. The tests in this folder run the whole
-// program as a process.
+// The commands are in the packages below internal, with the tests of their parts. The tests in this folder run each command
+// once. The other tests of the whole program are in integration/commands/cli.
 package main
 
 import (
