@@ -70,7 +70,8 @@ func embed(ctx context.Context, use func(url string, nc *nats.Conn) error) error
 	if err != nil {
 		return err
 	}
-	defer b.Shutdown(context.Background())               // a context that is done drops the queued messages
+	// A context that is done would drop the queued messages.
+	defer b.Shutdown(context.Background())
 	nc, err := nats.Connect("", nats.InProcessServer(b)) // from elsewhere: b.URL()
 	if err != nil {
 		return err
