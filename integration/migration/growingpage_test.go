@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -89,6 +90,7 @@ func TestGrowingPage(t *testing.T) {
 		if out, err := vigil(command); err != nil {
 			t.Fatalf("vigil %s: %v\n%s", command, err, out)
 		}
+		awaitListener(t, url) // vigil reply tries only once
 	}
 	var last string
 	testenv.Eventually(t, "the answer to vigil req", func() bool {
@@ -121,4 +123,14 @@ func TestGrowingPage(t *testing.T) {
 	if ack, err := js.Publish(ctx, "orders.new", nil); err != nil || ack.Domain != "hub" || ack.Sequence != 101 {
 		t.Errorf("the next message: %+v, %v", ack, err)
 	}
+}
+
+func awaitListener(t *testing.T, url string) {
+	testenv.Eventually(t, "a listener at "+url, func() bool {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(url, "nats://"))
+		if err == nil {
+			conn.Close()
+		}
+		return err == nil
+	})
 }
