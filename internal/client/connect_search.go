@@ -10,6 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/search"
+	"vigil/internal/moment"
 )
 
 // serverSearch is a search with the client's events and errors. The connection that it finds is logged in, and has no
@@ -31,8 +32,9 @@ type serverSearch struct {
 
 // effort describes how hard it was to find a server.
 type effort struct {
-	attempts   int // those that began while there was no connection
-	shortLived int // as search.Request.ShortLived
+	attempts   int       // those that began while there was no connection
+	shortLived int       // as search.Request.ShortLived
+	failedAt   time.Time // of the first attempt that has failed, or zero
 }
 
 // newSearch prepares a search. It calls beforeAttempt with mu held.
@@ -182,6 +184,7 @@ func (s *serverSearch) recordFailure(t search.Target, f search.Failure) {
 	failed, _ := d.servers.entry(t.Address)
 	d.servers.recordFailure(t.Address, f.Outcome)
 	d.mu.Unlock()
+	s.failedAt = moment.First(s.failedAt, time.Now())
 	s.recordError(failed.String(), f.Err)
 }
 

@@ -90,12 +90,13 @@ func (cl *Client) describeAbsence(from origin, next *conn, now time.Time) absenc
 	// A container often returns with its old name and a new IP address.
 	isSamePlace := next.server.address == old.server.address || next.login.address == old.login.address
 	isNewProcess := next.login.serverID.ID != old.login.serverID.ID
+	wasUnreachable := !from.failedAt.IsZero() && now.Sub(from.failedAt) >= minUnreachable
 	// A single server may have the name of a cluster, too, as in the official image of nats-server.
 	hasPeers := next.info.Cluster != "" && cl.dialer.servers.hasSeveral()
 	return absence{
 		length:           now.Sub(from.since),
 		shortLived:       from.shortLived,
-		wasServerAway:    isNewProcess || from.wasSilent || from.attempts > 1 || cl.delay.wasInterrupted(),
+		wasServerAway:    isNewProcess || from.wasSilent || wasUnreachable || cl.delay.wasInterrupted(),
 		knowsOtherServer: hasPeers || !isSamePlace || from.hasLeft,
 	}
 }

@@ -18,6 +18,9 @@ const (
 	// RestartWait is the shortest of these waits. Subscribers try again within search.MaxWaitAtFirst, and the rest is for
 	// their login.
 	RestartWait = search.MaxWaitAtFirst + 250*time.Millisecond
+	// minUnreachable is how long attempts must have failed if the same process answers again. Single failures only show
+	// that this client has a bad link.
+	minUnreachable = 250 * time.Millisecond
 	// maxFutileWaits limits the sum of the waits in a row whose connection has ended first. A server that keeps crashing
 	// would otherwise never get a message.
 	maxFutileWaits = 5 * time.Second
@@ -29,7 +32,7 @@ const (
 type absence struct {
 	length           time.Duration
 	shortLived       int  // as search.Request.ShortLived
-	wasServerAway    bool // false if only the connection has ended, and its server answered the first attempt
+	wasServerAway    bool // false if only the connection has ended, and the same process has soon answered again
 	knowsOtherServer bool // the subscribers may have been there
 }
 

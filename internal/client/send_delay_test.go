@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -107,7 +107,7 @@ func TestWaitAfterRestart(t *testing.T) {
 func TestNoWaitIfOnlyTheConnectionEnds(t *testing.T) {
 	bubble(t, Config{}, func(r *rig) {
 		r.peer.stop()
-		synctest.Wait()
+		time.Sleep(search.DefaultBase) // an attempt fails
 		r.publish("1")
 		r.restart("N")
 		r.wantWait(0)
