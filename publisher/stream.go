@@ -1,0 +1,94 @@
+package publisher
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"vigil/internal/client"
+	"vigil/internal/client/clienterr"
+	"vigil/internal/jsapi"
+	"vigil/internal/wait"
+)
+
+// ErrStreamDiffers is wrapped by the error of EnsureStream if the stream exists with other settings.
+var ErrStreamDiffers = errors.New("the stream exists with other settings")
+
+// EnsureStream creates a stream on disk, unless it exists. It returns the settings that apply; there, a limit of 0 means
+// none. Many goroutines and programs may call it at the same time.
+//
+// It never changes an existing stream. If that stream contradicts cfg, EnsureStream returns its settings, and an error
+// that wraps ErrStreamDiffers and names each difference. A stream also differs if it is only in memory, or if it removes
+// messages when they are acknowledged. If the server refuses the stream, the error wraps a *JetStreamError.
+//
+// Give ctx a deadline: EnsureStream tries again after a lost connection, and while a cluster elects a leader. The user needs
+// the permission to publish to $JS.API.STREAM.INFO.<name>, and for a new stream to $JS.API.STREAM.CREATE.<name>.
+func (p *Publisher) EnsureStream(ctx context.Context, cfg StreamConfig) (StreamConfig, error) {
+	if err := cfg.check(); err != nil {
+		return StreamConfig{}, clienterr.Doing("publisher", "add stream", err)
+	}
+	settings, err := p.findOrCreateStream(ctx, cfg.settings())
+	if err != nil {
+		return StreamConfig{}, clienterr.Doing("publisher", "add stream "+cfg.Name, jsapi.WithRemedy(err))
+	}
+	if differences := cfg.differences(settings); differences != "" {
+		err = fmt.Errorf("publisher: add stream %s: %w: %s", cfg.Name, ErrStreamDiffers, differences)
+	}
+	return streamConfigOf(settings), err
+}
+
+// findOrCreateStream returns the settings of the stream with want's name. It looks first, because a server at one of its
+// limits can refuse even the request to create a stream that exists.
+func (p *Publisher) findOrCreateStream(ctx context.Context, want jsapi.StreamSettings) (jsapi.StreamSettings, error) {
+	settings, err := p.requestSettings(ctx, jsapi.StreamInfoOf(want.Name), nil)
+	if !jsapi.Is(err, jsapi.ErrNoStream) {
+		return settings, err
+	}
+	request, _ := json.Marshal(want) // strings and integers cause no error
+	settings, err = p.requestSettings(ctx, jsapi.CreateStream(want.Name), request)
+	if jsapi.Is(err, jsapi.ErrNameInUse) { // another program was faster
+		return p.requestSettings(ctx, jsapi.StreamInfoOf(want.Name), nil)
+	}
+	return settings, err
+}
+
+// requestSettings repeats a request until JetStream answers with a stream, or refuses it for a lasting reason.
+func (p *Publisher) requestSettings(ctx context.Context, subject string, request []byte) (jsapi.StreamSettings, error) {
+	var last error // the latest temporary refusal
+	for timeout := storeTimeout; ; {
+		attempt, cancel := p.client.WithAnswerTimeout(ctx, timeout)
+		settings, err := p.requestSettingsOnce(attempt, subject, request)
+		cancel()
+		refusal, isRefusal := errors.AsType[*jsapi.Error](err)
+		switch {
+		case isRefusal && jsapi.IsTemporary(refusal):
+			last = refusal
+		case !errors.Is(err, attempt.Err()):
+			return settings, err
+		case errors.Is(context.Cause(attempt), client.ErrOverdue):
+			timeout *= 2 // the server may be slow
+		}
+		err = wait.For(ctx, storeRetryWait)
+		if err != nil && last != nil {
+			return settings, fmt.Errorf("%w; the last answer was: %w", err, last)
+		}
+		if err != nil {
+			return settings, err
+		}
+	}
+}
+
+func (p *Publisher) requestSettingsOnce(ctx context.Context, subject string, request []byte) (jsapi.StreamSettings, error) {
+	var stream struct {
+		Config jsapi.StreamSettings `json:"config"`
+	}
+	reply, err := p.Request(ctx, subject, request)
+	switch {
+	case errors.Is(err, ErrNoResponders):
+		err = jsapi.ErrNoJetStream
+	case err == nil:
+		err = jsapi.Decode(reply.Data, &stream)
+	}
+	return stream.Config, err
+}
