@@ -41,6 +41,9 @@ func Start(t testing.TB, cfg ...Config) *Broker {
 	if !c.TLS {
 		c.Broker.TLS = nil
 	}
+	if c.JetStream {
+		c.Broker = embedded.WithStreams(c.Broker, t.TempDir())
+	}
 	newServe := func(certificate *tls.Config) func(Backend, *faultproxy.ClientConn) error {
 		if certificate != nil {
 			c.Broker.TLS = embedded.WithCertificate(c.Broker.TLS, certificate)

@@ -38,6 +38,11 @@ type Config struct {
 	// comment. It needs Linux, and on new kernels root or CAP_NET_ADMIN. Elsewhere, and
 	// in a testing/synctest bubble, Start fails the test.
 	DropPackets bool
+
+	// JetStream enables JetStream. Streams on disk are in a temporary directory of the test, and survive
+	// Crash, Kill and Restart. For limits or accounts, leave it false, and add your own jetstream.New to
+	// Broker.Participants. StartBackend does not use this field.
+	JetStream bool
 }
 
 func (c *Config) login() faultproxy.Login {

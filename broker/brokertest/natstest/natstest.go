@@ -28,7 +28,7 @@ type Config struct {
 	// Config has the login, TLS and DropPackets. Its field Broker has no effect.
 	brokertest.Config
 
-	// JetStream enables JetStream. Its streams survive Crash and Restart.
+	// JetStream enables JetStream. Its streams survive Crash and Restart. Config.JetStream does the same.
 	JetStream bool
 
 	// File is the name of a nats-server configuration file. You can use the file of your production

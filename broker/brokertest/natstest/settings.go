@@ -49,7 +49,7 @@ func (s *settings) options(addr net.Addr) (*server.Options, error) {
 		o.Username, o.Password, o.Authorization = s.User, s.Password, s.Token
 	}
 	o.LameDuckDuration, o.LameDuckGracePeriod = time.Second, time.Millisecond
-	if o.JetStream = o.JetStream || s.JetStream; o.JetStream {
+	if o.JetStream = o.JetStream || s.JetStream || s.Config.Config.JetStream; o.JetStream {
 		o.StoreDir = s.dir
 	}
 	s.join(o)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"os"
 	"sync"
 	"syscall"
 
@@ -30,6 +31,7 @@ type testBroker struct {
 	byHand      bool   // Enter crashes and restarts the broker
 	login       faultproxy.Login
 	tls         bool
+	jetStream   bool
 	dropPackets bool // after a crash, the kernel drops the packets of clients
 	broker      broker.Config
 }
@@ -49,6 +51,9 @@ about each client that the broker closes as stale.
 With --by_hand, the broker listens on port 4222, where clients look for it by
 default. Enter crashes it without a FIN, as if its machine had lost power. The next
 Enter restarts it. The control works as well.
+
+With --jetstream, the broker has streams. They survive each crash and restart, and
+are deleted when the command ends.
 
 The control describes its requests in /openapi.json. It has no login, so it
 listens only on loopback addresses unless --allow_remote_control is given.
@@ -71,6 +76,7 @@ So that tests need not wait, --lame_duck_grace_period is 0 and
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&b.byHand, "by_hand", false, "let Enter crash the broker without a FIN, and restart it")
+	flags.BoolVar(&b.jetStream, "jetstream", false, "turn JetStream on; streams survive a crash, and are deleted when the command ends")
 	flags.IntVar(&b.port, "port", 0, "port for clients, on 127.0.0.1; 0 or -1 is any free one (default: any free one, or 4222 with --by_hand)")
 	flags.StringVar(&b.controlAddr, "control", "127.0.0.1:0", "`host:port` on which the control listens; port 0 is any free one")
 	flags.BoolVar(&b.allowRemote, "allow_remote_control", false, "allow --control addresses that other machines can reach")
@@ -104,6 +110,14 @@ func (b *testBroker) run(cmd *cobra.Command) (err error) {
 	stderr, flush := openStderr(cmd.Root().Name())
 	defer flush()
 	b.broker.Logger = testBrokerLogger(stderr)
+	if b.jetStream {
+		dir, dirErr := os.MkdirTemp("", "vigil-test-broker-")
+		if dirErr != nil {
+			return errors.Join(fmt.Errorf("test-broker: make a directory for streams: %w", dirErr), l.Close())
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+		b.broker = embedded.WithStreams(b.broker, dir)
+	}
 	cfg := faultproxy.Config{
 		StartBroker: func(addr net.Addr) (faultproxy.Backend, error) { return embedded.Start(b.broker, b.login, addr) },
 		Serve:       embedded.Serve,

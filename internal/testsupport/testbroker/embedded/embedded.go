@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
@@ -61,6 +62,13 @@ func Start(cfg broker.Config, login faultproxy.Login, addr net.Addr) (faultproxy
 	v := &backend{b: b, listener: l}
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	return v, nil
+}
+
+// WithStreams returns cfg with JetStream. Each broker that starts with the result has the streams in dir.
+func WithStreams(cfg broker.Config, dir string) broker.Config {
+	streams := jetstream.New(jetstream.Config{Dir: dir, Logger: cfg.Logger})
+	cfg.Participants = append(slices.Clip(cfg.Participants), streams)
+	return cfg
 }
 
 // renewer is a participant that serves only one broker, such as the streams of package jetstream.
