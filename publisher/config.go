@@ -69,7 +69,9 @@ type Config struct {
 	//
 	// A stream answers when it has stored a message. Once a stream has answered, the client waits for its answer to
 	// each message on its subjects; a confirmation by the broker is not enough. So with Confirmed no message is lost
-	// if the broker fails before the stream has stored it. A message that is sent again may arrive after later ones.
+	// if the broker fails before the stream has stored it. After a reconnect, the messages that the stream has not answered
+	// are sent first, and in order. Only a message that the stream refuses or ignores while the connection works, for
+	// example during the election of a leader, may be stored after later ones.
 	// If the broker crashes repeatedly, a message can wait for minutes. After the duplicate window, the stream may store
 	// it twice.
 	//

@@ -46,6 +46,25 @@ type msgTracker struct {
 	bytes       int                    // size of all messages in the tracker
 	unreported  []*trackedMsg          // failed messages that will not be sent again; kept until an event reports them
 	maxAnswered int64                  // the highest sendNumber of a message that was answered
+	losses      int64                  // of the latest recordLosses
+	sample      subjectSample
+}
+
+// subjectSample has the subjects of some messages that a PONG has ended. If a stream always answers after the PONG, only
+// these show that it exists.
+type subjectSample struct {
+	byNumber map[uint64]string
+	since    time.Time
+}
+
+func (s *subjectSample) add(m *trackedMsg, now time.Time) {
+	isFull := len(s.byNumber) >= maxKnownSubjects
+	if s.byNumber == nil || isFull && now.Sub(s.since) >= streamTimeout {
+		*s = subjectSample{byNumber: make(map[uint64]string), since: now}
+	}
+	if len(s.byNumber) < maxKnownSubjects {
+		s.byNumber[m.number] = m.subject
+	}
 }
 
 // trackedMsg is a published message.
@@ -195,6 +214,9 @@ func (t *msgTracker) noResponders(number uint64, now time.Time) {
 func (t *msgTracker) streamAnswered(number uint64, a *jsapi.Stored, now time.Time) (ask string) {
 	m := t.sent[number]
 	if m == nil {
+		if subj, ok := t.sample.byNumber[number]; ok {
+			return t.addSubject(a.Stream, subj, now)
+		}
 		return ""
 	}
 	t.maxAnswered = max(t.maxAnswered, m.sendNumber)
@@ -203,15 +225,20 @@ func (t *msgTracker) streamAnswered(number uint64, a *jsapi.Stored, now time.Tim
 		return ""
 	}
 	t.markReceived(m)
-	if t.streamOf(m.subject) != "" {
+	return t.addSubject(a.Stream, m.subject, now)
+}
+
+// addSubject records that a stream holds a subject. ask is as for streamAnswered.
+func (t *msgTracker) addSubject(stream, subj string, now time.Time) (ask string) {
+	if t.streamOf(subj) != "" {
 		return ""
 	}
 	// Add this subject now, even if the request for the stream's subjects fails. Otherwise the next messages would
 	// count as received before the stream has stored them.
-	if known := t.streams[a.Stream]; len(known) < maxKnownSubjects {
-		t.streams[a.Stream] = append(known, m.subject)
+	if known := t.streams[stream]; len(known) < maxKnownSubjects {
+		t.streams[stream] = append(known, subj)
 	}
-	return t.askSubjects(a.Stream, now)
+	return t.askSubjects(stream, now)
 }
 
 // askSubjects returns name if the subjects of this stream should be requested now. If they were requested a short time
@@ -269,6 +296,7 @@ func (t *msgTracker) barrierDone(barrier uint64, now time.Time) {
 		case t.awaitsStreams || t.streamOf(m.subject) != "":
 			m.confirmedAt = now
 		default:
+			t.sample.add(m, now)
 			t.markReceived(m)
 		}
 	}

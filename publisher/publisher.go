@@ -70,6 +70,9 @@ func Connect(ctx context.Context, url string, cfg Config) (*Publisher, error) {
 	p.receiverCheck = newReceiverCheck(p)
 	clientCfg := cfg.clientConfig()
 	clientCfg.OnRefused = p.onRefused
+	if p.receiverCheck != nil {
+		clientCfg.OnRequeue = p.receiverCheck.requeue
+	}
 	var err error
 	if p.client, err = client.Connect(ctx, url, clientCfg); err != nil {
 		return nil, err

@@ -152,7 +152,7 @@ func (c *receiverCheck) onRefused(e *PermissionError, connection int64) {
 // set before an answer is handled. send unlocks mu only while it waits.
 func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {
 	defer c.wakeUp()
-	reply := c.prefix + strconv.FormatUint(m.number, 36)
+	reply := c.replyOf(m)
 	for {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -172,6 +172,27 @@ func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {
 		}
 		c.mu.Lock()
 	}
+}
+
+func (c *receiverCheck) replyOf(m *trackedMsg) string {
+	return c.prefix + strconv.FormatUint(m.number, 36)
+}
+
+// requeue is the client's Config.OnRequeue. It keeps the order of each stream's messages.
+func (c *receiverCheck) requeue(cl client.Queue) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cl.SetStreamSubjects(c.tracker.streamSubjects())
+	if !c.tracker.resends {
+		return
+	}
+	cl.Prepend(func(finished int64) (messages []byte) {
+		for _, m := range c.tracker.takeUnanswered(finished) {
+			messages = wire.AppendHPub(messages, m.subject, c.replyOf(m), m.header, m.data) // each has an ID
+		}
+		return messages
+	})
+	c.wakeUp()
 }
 
 // wakeUp makes run check what is due.
@@ -349,8 +370,9 @@ func (c *receiverCheck) resend(ctx context.Context) {
 	now := time.Now()
 	if c.tracker.hasOverdue(now) { // the answer may still be on a slow link: the PONG comes after it
 		c.mu.Unlock()
-		_ = c.p.client.Barrier(ctx) // if the connection is lost, so is the answer
+		_ = c.p.client.Barrier(ctx) // if it fails, the count of losses shows that
 		c.mu.Lock()
+		c.tracker.recordLosses(c.p.client.Stats().Losses)
 	}
 	for _, name := range c.tracker.expire(now) {
 		c.requestSubjects(name)

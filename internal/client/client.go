@@ -204,6 +204,26 @@ func (cl *Client) Finished() int64 {
 	return cl.countFinished(cl.unfinished())
 }
 
+// Prepend implements Queue.
+func (cl *Client) Prepend(encode func(finished int64) []byte) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	if cl.closing {
+		return
+	}
+	messages := encode(cl.countFinished(cl.unfinished()))
+	added := cl.out.prepend(messages, time.Now())
+	cl.counters.outMessages += added.Messages
+	cl.counters.outBytes += added.Bytes
+}
+
+// SetStreamSubjects implements Queue.
+func (cl *Client) SetStreamSubjects(subjects []string) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.out.inStreams = subjects
+}
+
 // HasRepliesLeft reports whether the messages that Close counts may include one from Reply. Call BeginEnd first.
 func (cl *Client) HasRepliesLeft() bool {
 	cl.mu.Lock()

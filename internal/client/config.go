@@ -181,6 +181,10 @@ type Config struct {
 	// block. It may be nil.
 	OnRefused func(e *connection.PermissionError, number int64)
 
+	// OnRequeue is called when a connection has ended and its messages are queued again, before the next one sends any.
+	// It may be nil.
+	OnRequeue func(Queue)
+
 	// AfterRead is called by the reader after the handlers were called with all messages of one read from the socket,
 	// and also before a PONG within a read. So handlers can collect messages, and AfterRead can pass them on together.
 	// It is not called if there were no messages. Nothing is read until it returns, but that time does not count as
@@ -271,4 +275,14 @@ func (c Config) validate() error {
 		return fmt.Errorf("config: OutBuffer is %d, it must be positive", c.OutBuffer)
 	}
 	return nil
+}
+
+// Queue has the messages for the next connection, for Config.OnRequeue.
+type Queue interface {
+	// Prepend puts encoded messages at the front, even above AwayBuffer. It calls encode with the result of Client.Finished,
+	// and with the client's lock held. The messages get the numbers after that, and the numbers of the queued ones rise
+	// by their count. If the client is closing, Prepend does nothing.
+	Prepend(encode func(finished int64) []byte)
+	// SetStreamSubjects names the subjects that streams hold. Their messages cause no wait for subscribers.
+	SetStreamSubjects(subjects []string)
 }

@@ -4,10 +4,12 @@ package client
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"vigil/internal/client/search"
 	"vigil/internal/moment"
+	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -83,12 +85,12 @@ func (d *sendDelay) interrupt(now time.Time) {
 }
 
 // needsSubscribers reports whether a queued message is for all subscribers, so that a late one would miss it. A request needs
-// only one, and JetStream's subjects are for the server itself.
+// only one, and JetStream's messages are for the server itself.
 func (q *outQueue) needsSubscribers() bool {
 	isFound := false
 	for _, c := range q.chunks {
 		c.eachWithReceipt(func(_, _ int, op *wire.Op, r *Receipt) {
-			if !r.isRequest() && !bytes.HasPrefix(op.Subject, []byte("$JS.")) {
+			if !r.isRequest() && !q.isForJetStream(op.Subject) {
 				isFound = true
 			}
 		})
@@ -97,6 +99,11 @@ func (q *outQueue) needsSubscribers() bool {
 		}
 	}
 	return false
+}
+
+func (q *outQueue) isForJetStream(subj []byte) bool {
+	holds := func(pattern string) bool { return subject.Match(pattern, subj) }
+	return bytes.HasPrefix(subj, []byte("$JS.")) || slices.ContainsFunc(q.inStreams, holds)
 }
 
 // firstDeadline returns the next time after now at which a queued request times out, or a message is older than maxAge.

@@ -27,6 +27,7 @@ type outQueue struct {
 	size      int              // bytes in chunks, of messages and PINGs
 	free      []*chunk         // written chunks for reuse, up to maxFreeChunks+extraFree
 	extraFree int              // for the chunks that KeepUnconfirmed keeps
+	inStreams []string         // the subjects that streams hold, as far as known
 	// limit is the maximum size of a chunk, 0 for chunkSize. It is smaller on a slow connection, so that PINGs do not
 	// wait long.
 	limit int
