@@ -130,6 +130,8 @@ type Connector struct {
 	Name        string                 // shown in the broker's monitoring; "" is the command's name
 	OnEvent     func(subscriber.Event) // prints an event; nil prints none
 	Confirmed   bool                   // publisher.Config.Confirmed
+	// OnStored is publisher.Config.OnStored. It also turns on NeedReceiver.
+	OnStored func(publisher.Msg, publisher.Stored)
 
 	noSecondLine, ignoreAnnounced bool // only for subscribers
 }
@@ -206,7 +208,7 @@ func (c Connector) Publisher(ctx context.Context, name string) (p *publisher.Pub
 		p, err = publisher.Connect(ctx, c.url, publisher.Config{Name: cmp.Or(c.Name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
 			CloseTimeout: publisher.DefaultCloseTimeout, // Ctrl-C must not wait for a paused broker
 			Auth:         c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
-			Confirmed: c.Confirmed})
+			Confirmed: c.Confirmed, NeedReceiver: c.OnStored != nil, OnStored: c.OnStored})
 		return err
 	})
 	return p, err

@@ -31,6 +31,9 @@ type feed struct {
 // flushDelay is the time from a message to the flush. The messages that arrive meanwhile share one system call.
 const flushDelay = time.Millisecond
 
+// errEnough is returned by a sink that has printed the last message of --count. It is not a failure.
+var errEnough = errors.New("enough messages")
+
 // errIdle ends a feed whose wait is over. It is not a failure in itself.
 var errIdle = errors.New("no message within --wait")
 
@@ -80,26 +83,31 @@ func (f *feed) printAll(ctx context.Context, end context.CancelCauseFunc) {
 					end(err)
 					return
 				}
-				f.print(ctx, m, end)
+				isPrinted := f.print(ctx, m, end)
+				if !isPrinted {
+					return // with --durable, the next round would ack m
+				}
 			}
 		})
 	}
 }
 
 // print prints m unless ctx is done. After an error, it calls end before another loop can print.
-func (f *feed) print(ctx context.Context, m *subscriber.Msg, end context.CancelCauseFunc) {
+func (f *feed) print(ctx context.Context, m *subscriber.Msg, end context.CancelCauseFunc) (isPrinted bool) {
 	f.inUse <- struct{}{}
 	defer func() { <-f.inUse }()
 	if ctx.Err() != nil {
-		return
+		return false
 	}
 	select {
 	case f.needsFlush <- struct{}{}: // first, so that the wait does not count the time for printing
 	default:
 	}
-	if err := f.out.print(ctx, m); err != nil {
+	err := f.out.print(ctx, m)
+	if err != nil {
 		end(err)
 	}
+	return err == nil || errors.Is(err, errEnough)
 }
 
 // flush waits until the current message is printed, and flushes the sink. It calls end with an error.

@@ -70,13 +70,16 @@ func (in input) readAll() ([]byte, error) {
 	return data, nil
 }
 
+// lineBuffer is the first size of the buffer for lines. It is large, because each read waits for another goroutine.
+const lineBuffer = 64 << 10
+
 // lines returns a function that returns the next line of the input, and io.EOF after the last one.
 func lines(in input) func() ([]byte, error) {
 	var scanner *bufio.Scanner
 	return func() ([]byte, error) {
 		if scanner == nil {
 			scanner = bufio.NewScanner(in.reader())
-			scanner.Buffer(nil, maxInput)
+			scanner.Buffer(make([]byte, lineBuffer), maxInput)
 		}
 		if scanner.Scan() {
 			return scanner.Bytes(), nil

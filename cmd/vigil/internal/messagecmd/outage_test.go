@@ -69,7 +69,8 @@ func startPub(t *testing.T, b *brokertest.Broker, f pubFlags, cfg publisher.Conf
 	t.Cleanup(func() { pub.Close() })
 	input := make(chan string, 1000)
 	return startCommand(t, &f.Flags, func(ctx context.Context) error {
-		_, err := f.publish(ctx, pub, func(m *publisher.Msg) error {
+		out := delivery{pub: pub, timeout: f.timeout, resends: f.confirmed, note: f.PrintNote}
+		_, err := f.publish(ctx, out, func(m *publisher.Msg) error {
 			text, open := <-input
 			if !open {
 				return io.EOF

@@ -60,10 +60,7 @@ func (w notifyingWriter) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// errEnough is returned by print after the last message of --count. It is not a failure.
-var errEnough = errors.New("enough messages")
-
-// print writes a message. It may stay in the buffer until the next flush.
+// print writes a message. It may stay in the buffer until the next flush, except with --durable, where its ack follows.
 func (p *printer) print(ctx context.Context, m *subscriber.Msg) error {
 	f := p.flags
 	p.mu.Lock()
@@ -78,6 +75,11 @@ func (p *printer) print(ctx context.Context, m *subscriber.Msg) error {
 		return err
 	}
 	p.printed++
+	if f.subscription.replay.isDurable() {
+		if err := p.flushLocked(); err != nil {
+			return err
+		}
+	}
 	if p.printed == f.count {
 		return errEnough
 	}
@@ -95,6 +97,10 @@ func (p *printer) countWritten() int {
 func (p *printer) flush() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.flushLocked()
+}
+
+func (p *printer) flushLocked() error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("write a message: %w", err)
 	}

@@ -1,10 +1,12 @@
 package messagecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,6 +76,7 @@ func (f *sourceFlags) source(cmd *cobra.Command, in input, subj string, args []s
 	}
 	// Standard input may contain braces by chance, so its placeholders are replaced only on request.
 	fillPayload := f.templates && (!piped || cmd.Flags().Changed("templates"))
+	mayHavePlaceholders := fillPayload || f.templates && strings.Contains(subj+strings.Join(f.headers, ""), "{")
 	n := 0
 	return func(m *publisher.Msg) error {
 		data, err := next()
@@ -82,7 +85,7 @@ func (f *sourceFlags) source(cmd *cobra.Command, in input, subj string, args []s
 		}
 		n++
 		m.Subject, m.Header, m.Data = subj, header, data
-		if f.templates {
+		if mayHavePlaceholders {
 			values := placeholders{n: n, now: time.Now()}
 			m.Subject, m.Header = values.replace(subj), values.replaceInHeader(header)
 			if fillPayload {
@@ -158,6 +161,7 @@ type pubFlags struct {
 	reply     string
 	timeout   time.Duration
 	confirmed bool
+	jetStream bool
 	quiet     bool
 }
 
@@ -188,12 +192,19 @@ was refused or dropped, or was unconfirmed when a connection was lost.
 With --confirmed, the command sends such unconfirmed messages again, in order. Each
 message has a Nats-Msg-Id header, by which 'vigil sub --drop-repeats' drops a second
 copy. A broker that crashes can still lose messages that it has confirmed and not yet
-delivered.`,
+delivered.
+
+With --jetstream, the status is 0 only if a stream has stored every message. Add the
+stream first, with 'vigil stream add'. The command sends a message again until the stream
+confirms it, and the stream drops a second copy within its duplicate window. The command
+fails if there is no stream, or if the stream is full and refuses a message. --timeout
+then limits the time in which messages wait and none is stored.`,
 		Example: `  vigil pub orders.new hello
   vigil pub orders.new < order.json
   vigil pub orders.new hello -H 'Trace-Id: {{ID}}' --reply orders.answers
   vigil pub 'ticks.{{Count}}' 'tick {{Count}}' --every 100ms --count 0
-  tail -f log | vigil pub logs - --confirmed`,
+  tail -f log | vigil pub logs - --confirmed
+  vigil pub orders.new - --jetstream < orders.txt`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return connect.ExplainPermission(f.run(cmd, args[0], args[1:]))
@@ -205,15 +216,20 @@ delivered.`,
 	flags.StringVar(&f.reply, "reply", "", "reply `subject` of the messages")
 	flags.Var(cli.Time(&f.timeout, 0), "timeout", "how long to wait for the broker's confirmation, at the end or with a full buffer; 0 is no limit")
 	flags.BoolVar(&f.confirmed, "confirmed", false, "after a lost connection, send unconfirmed messages again")
+	flags.BoolVarP(&f.jetStream, "jetstream", "J", false, "wait until a stream has stored each message; includes --confirmed")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report how much was published")
 	return cmd
 }
 
 func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
-	ctx := cmd.Context()
+	ctx, fail := context.WithCancelCause(cmd.Context())
+	defer fail(nil)
 	next, err := f.source(cmd, newInput(ctx, cmd, &f.Flags), subj, args)
 	if err != nil {
 		return err
+	}
+	if f.reply != "" && f.jetStream {
+		return cli.Usagef("--reply and --jetstream exclude each other: the stream sends its ack to the reply subject")
 	}
 	if f.reply != "" {
 		if err := subject.Check(f.reply); err != nil {
@@ -227,30 +243,69 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 	if err != nil {
 		return err
 	}
-	conn.Confirmed = f.confirmed
-	f.Resends = f.confirmed
+	conn.Confirmed = f.confirmed || f.jetStream
+	f.Resends = conn.Confirmed
+	var sent publishedCount
+	verb := "published"
+	if f.jetStream {
+		verb = "stored"
+		sent, err = f.toStream(ctx, fail, conn, next)
+	} else {
+		sent, err = f.toBroker(ctx, conn, next)
+	}
+	if err == nil && !f.quiet {
+		f.PrintNote(time.Now(), sent.text(verb, subj))
+	}
+	return err
+}
+
+// toBroker connects, and publishes all messages.
+func (f *pubFlags) toBroker(ctx context.Context, conn connect.Connector, next func(*publisher.Msg) error) (publishedCount, error) {
 	ctx, cancel := conn.CancelOnRefusal(ctx)
 	defer cancel(nil)
 	pub, err := conn.Publisher(ctx, "vigil pub")
 	if err != nil {
-		return err
+		return publishedCount{}, err
 	}
 	defer pub.Close()
-	sent, err := f.publish(ctx, pub, next)
+	sent, err := f.publish(ctx, delivery{pub: pub, timeout: f.timeout, resends: f.confirmed, note: f.PrintNote}, next)
 	if err != nil {
-		return connect.RefusalOr(ctx, err)
+		err = connect.RefusalOr(ctx, err)
 	}
-	if !f.quiet {
-		f.PrintNote(time.Now(), sent.text(subj))
-	}
-	return nil
+	return sent, err
 }
 
-// publish publishes all messages. It returns nil only if the broker has confirmed each of them.
-func (f *pubFlags) publish(ctx context.Context, pub *publisher.Publisher, next func(*publisher.Msg) error) (sent publishedCount, err error) {
+// toStream connects, and stores all messages. fail ends ctx, and with it a wait for input.
+func (f *pubFlags) toStream(ctx context.Context, fail context.CancelCauseFunc, conn connect.Connector, next func(*publisher.Msg) error) (sent publishedCount, err error) {
+	out := &storage{note: f.PrintNote, fail: fail}
+	conn.OnStored = out.countStored
+	conn.OnEvent = out.watch(ctx, conn.OnEvent)
+	out.pub, err = conn.Publisher(ctx, "vigil pub")
+	if err != nil {
+		return sent, err
+	}
+	if f.timeout > 0 {
+		// Ends with ctx. Nothing waits for it.
+		go out.failAfter(ctx, f.timeout)
+	}
+	sent, err = f.publish(ctx, out, next)
+	if err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	return sent, err
+}
+
+// destination takes the messages of vigil pub: a delivery or a storage.
+type destination interface {
+	send(ctx context.Context, m *publisher.Msg) error
+	finish(ctx context.Context) error
+	giveUp(published int64)
+}
+
+// publish publishes all messages. It returns nil only if out has a confirmation for each of them.
+func (f *pubFlags) publish(ctx context.Context, out destination, next func(*publisher.Msg) error) (sent publishedCount, err error) {
 	bar := newProgress(f.Console, f.count)
 	defer bar.end()
-	out := delivery{pub: pub, timeout: f.timeout, resends: f.confirmed, note: f.PrintNote}
 	m := publisher.Msg{Reply: f.reply}
 	err = f.sendAll(ctx, next, &m, func() error {
 		err := out.send(ctx, &m)
@@ -275,15 +330,15 @@ type publishedCount struct{ messages, bytes int }
 
 // text describes the count, such as "published 3 messages, 15 bytes, to orders". Only payloads count,
 // without headers, so that users can compare the number with the size of a file.
-func (t publishedCount) text(subj string) string {
+func (t publishedCount) text(verb, subj string) string {
 	bytes := fmt.Sprintf("%d bytes", t.bytes)
 	if t.bytes == 1 {
 		bytes = "1 byte"
 	}
 	if t.messages == 1 {
-		return "published " + bytes + " to " + subj
+		return verb + " " + bytes + " to " + subj
 	}
-	return fmt.Sprintf("published %d messages, %s, to %s", t.messages, bytes, subj)
+	return fmt.Sprintf("%s %d messages, %s, to %s", verb, t.messages, bytes, subj)
 }
 
 // repeat returns a function that returns the same payload count times, or without limit if count is

@@ -39,6 +39,7 @@ type subscriptionFlags struct {
 	queue       string
 	redundant   bool
 	dropRepeats bool
+	replay      replayFlags
 }
 
 // --drop-repeats remembers rememberedIDs message IDs. vigil pub --confirmed repeats at most 8 MiB, which is about 100,000
@@ -60,7 +61,25 @@ func (f subscriptionFlags) options() []subscriber.Option {
 	if f.dropRepeats {
 		options = append(options, subscriber.DropRepeats(rememberedIDs, idLifetime))
 	}
+	if f.replay.readsStream() {
+		options = append(options, f.replay.option(time.Now()))
+	}
 	return options
+}
+
+// subscribe subscribes to each pattern. With a stream, that waits for the broker, so it closes sub if ctx ends meanwhile.
+func (f subscriptionFlags) subscribe(ctx context.Context, sub *subscriber.Subscriber, patterns []string) ([]*subscriber.Subscription, error) {
+	stop := context.AfterFunc(ctx, func() { _ = sub.Close() })
+	defer stop()
+	var subs []*subscriber.Subscription
+	for _, pattern := range patterns {
+		s, err := sub.Subscribe(pattern, f.options()...)
+		if err != nil {
+			return nil, cmp.Or(ctx.Err(), err)
+		}
+		subs = append(subs, s)
+	}
+	return subs, nil
 }
 
 // Sub returns the command vigil sub.
@@ -86,6 +105,13 @@ an answer; lost, with the cause; resumed, with the time in which the subscriber 
 have missed messages. In a cluster, that time can end up to 2.25 s after the event, and
 later messages of publishers at the old server may be missing, too. The command
 reconnects without limit.
+
+With --stream, --durable, --all, --new, --since or --start-sequence, the command reads the
+stream that holds SUBJECT. After an outage, it gets the messages that were stored meanwhile.
+It begins with new messages, unless a flag sets another start. With --stream, you can
+leave out SUBJECT. With --durable, the broker keeps the position, so the start applies only
+to the first run. The command acks each message after it has written it to the output.
+After --count or Ctrl-C, the next run continues with the next message.
 
 --redundant subscribes at two servers of a cluster. If one fails, no message that
 reaches the other is missed. Three more events show the state: protected; unprotected,
@@ -119,11 +145,24 @@ ends without a report.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
   vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
+  vigil sub 'orders.>' --durable billing --all
+  vigil sub --stream ORDERS --since 10m
   vigil sub ready --count 1 --wait 5s --raw
   vigil sub '>' --report-subjects --wait 10s
   vigil sub 'orders.>' --translate 'jq .total'`,
-		Args: cobra.MinimumNArgs(1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("stream") {
+				return nil
+			}
+			return cobra.MinimumNArgs(1)(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.subscription.replay.check(cmd.Flags().Changed); err != nil {
+				return err
+			}
+			if len(args) == 0 {
+				args = []string{">"} // all of --stream
+			}
 			return connect.ExplainPermission(f.run(cmd.Context(), args))
 		},
 	}
@@ -134,6 +173,7 @@ ends without a report.`,
 	flags.BoolVar(&f.subscription.redundant, "redundant", false, "subscribe at two servers of a cluster, and miss no message if one of them fails")
 	flags.BoolVar(&f.subscription.dropRepeats, "drop-repeats", false, "drop a message whose Nats-Msg-Id header is that of an earlier one")
 	f.RegisterNoSecondLine(cmd)
+	f.subscription.replay.register(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many messages; 0 is no limit")
 	flags.Var(cli.Time(&f.wait, 0), "wait", "exit after this time without a message; 0 is no limit")
 	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the payload")
@@ -159,11 +199,20 @@ func (f *subFlags) check(patterns []string) error {
 			return &cli.UsageError{Err: err}
 		}
 	}
+	replay := f.subscription.replay
 	switch {
 	case strings.ContainsAny(f.subscription.queue, " \t\r\n"):
 		return cli.Usagef("--queue %q: want a name without spaces", f.subscription.queue)
 	case f.subscription.redundant && f.subscription.queue != "":
 		return cli.Usagef("--redundant and --queue exclude each other: %s", noCopyInQueueGroup)
+	case replay.readsStream() && f.subscription.queue != "":
+		return cli.Usagef("--queue does not work with a stream; to share messages, give each member the same --durable")
+	case replay.readsStream() && f.subscription.redundant:
+		return cli.Usagef("--redundant does not work with a stream, which delivers missed messages later; leave it out")
+	case replay.isDurable() && len(patterns) > 1:
+		return cli.Usagef("--durable: want only one SUBJECT, which may have wildcards")
+	case replay.isDurable() && f.report:
+		return cli.Usagef("--durable and --report-subjects exclude each other: messages would be acked without being printed")
 	case f.count < 0:
 		return cli.Usagef("--count %d: want 0 or more", f.count)
 	case f.wait < 0:
@@ -205,36 +254,37 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 		return err
 	}
 	var last lastAttempt
-	conn.OnEvent = last.record(conn.OnEvent)
+	conn.OnEvent = last.record(explainReplayEvents(conn.OnEvent))
 	sub, err := conn.Subscriber(ctx, "vigil sub")
 	if err != nil {
 		return err
 	}
 	p := newPrinter(f, newInterruptibleWriter(ctx, os.Stdout), cli.Terminal(os.Stdout))
-	return last.explain(f.receive(ctx, sub, patterns, p))
+	err = f.receive(ctx, sub, patterns, p)
+	return last.explain(explainReplay(err))
 }
 
 // receive subscribes, and prints messages until it has printed --count messages, none has arrived for --wait, or ctx is
 // done. It closes sub.
 func (f *subFlags) receive(ctx context.Context, sub *subscriber.Subscriber, patterns []string, p *printer) error {
 	defer sub.Close()
-	var subs []*subscriber.Subscription
-	for _, pattern := range patterns {
-		s, err := sub.Subscribe(pattern, f.subscription.options()...)
-		if err != nil {
-			return err
-		}
-		subs = append(subs, s)
+	subs, err := f.subscription.subscribe(ctx, sub, patterns)
+	if err != nil {
+		return err
 	}
 	if f.report {
 		p.report = &report{top: f.top, subjects: make(map[string]*traffic)}
 		defer p.showReports()() // starts now; prints the last report at the end
 	}
-	err := newFeed(subs, p, f.wait).run(ctx)
+	err = newFeed(subs, p, f.wait).run(ctx)
 	flushErr := p.flush()
 	status := sub.Status()
+	if f.subscription.replay.isDurable() && p.printed > 0 {
+		ackErr := confirmAcks(ctx, sub, f.PrintNote)
+		err = cmp.Or(ackErr, err)
+	}
 	left := closeAndCount(sub, p.countWritten())
-	if left.unprinted > 0 {
+	if left.unprinted > 0 && !f.subscription.replay.readsStream() { // a stream still has them
 		f.PrintNote(time.Now(), "not printed: "+units.Count(left.unprinted, "message")+" that had arrived")
 	}
 	if left.dropped > 0 {

@@ -1,0 +1,160 @@
+package messagecmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"vigil/internal/jsapi"
+	"vigil/internal/programs/cli"
+	"vigil/internal/units"
+	"vigil/publisher"
+)
+
+// storage takes the messages of vigil pub --jetstream to a stream. Only the ack of a stream counts: the publisher also
+// accepts a plain subscriber as a receiver.
+type storage struct {
+	// Fixed before the first message.
+	pub  *publisher.Publisher // has Confirmed, NeedReceiver, and countStored as OnStored
+	note func(at time.Time, text string)
+	fail context.CancelCauseFunc // ends the context of the command
+
+	sent, stored atomic.Int64 // numbers of messages
+}
+
+func (s *storage) countStored(publisher.Msg, publisher.Stored) { s.stored.Add(1) }
+
+// send publishes m. It waits for the ack of only the first message, so that no others are sent if there is no stream.
+func (s *storage) send(ctx context.Context, m *publisher.Msg) error {
+	if err := ctx.Err(); err != nil { // m may be an incomplete line
+		return err
+	}
+	number := s.sent.Add(1)
+	if number == 1 {
+		return s.storeFirst(ctx, m)
+	}
+	return delivery{pub: s.pub, resends: true, note: s.note}.send(ctx, m)
+}
+
+// storeFirst publishes m, and waits for its ack.
+func (s *storage) storeFirst(ctx context.Context, m *publisher.Msg) error {
+	_, err := s.pub.StoreMsg(ctx, m)
+	answer, isRefused := errors.AsType[*publisher.JetStreamError](err)
+	switch {
+	case err == nil:
+		s.stored.Add(1)
+	case errors.Is(err, publisher.ErrNoStream):
+		return cmp.Or(s.checkStream(ctx, m.Subject), noStreamError(m.Subject))
+	case isRefused:
+		return notStoredError(m.Subject, answer)
+	}
+	return err
+}
+
+// finish waits for the last ack, and closes the publisher. It returns nil only if each message is stored.
+func (s *storage) finish(ctx context.Context) error {
+	err := s.pub.Drain(ctx)
+	switch {
+	case s.countWaiting() == 0:
+		return nil
+	case err != nil:
+		return fmt.Errorf("wait for the stream: %w", err)
+	}
+	return errors.New("no stream has answered some messages; check that a stream holds each subject, or add one with 'vigil stream add'")
+}
+
+// giveUp closes the publisher, and reports how many messages may not be stored.
+func (s *storage) giveUp(published int64) {
+	_ = s.pub.Close() // its error leaves out messages that only a subscriber has received
+	if left := published - s.stored.Load(); left > 0 {
+		s.note(time.Now(), fmt.Sprintf("the stream has not confirmed %d of %s", left, units.Count(published, "message")))
+	}
+}
+
+// countWaiting returns the number of messages without an ack.
+func (s *storage) countWaiting() int64 { return s.sent.Load() - s.stored.Load() }
+
+// failAfter ends the command if messages wait for this long, and none is stored. It returns when ctx is done. It samples
+// the counters, because a timer for each message would cost more than sending it.
+func (s *storage) failAfter(ctx context.Context, timeout time.Duration) {
+	const samples = 10
+	ticker := time.NewTicker(max(timeout/samples, time.Millisecond))
+	defer ticker.Stop()
+	for stalled := 0; stalled <= samples; {
+		before := s.stored.Load()
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		stalled++
+		if s.stored.Load() > before || s.countWaiting() <= 0 {
+			stalled = 0
+		}
+	}
+	s.fail(&cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no answer from a stream within %v (--timeout)", timeout)})
+}
+
+// watch returns an OnEvent function that ends the command if a message cannot be stored. It passes other events to next.
+func (s *storage) watch(ctx context.Context, next func(publisher.Event)) func(publisher.Event) {
+	return func(e publisher.Event) {
+		if e.Kind == publisher.EventServerError && strings.HasPrefix(e.Subject, "$JS.API.") {
+			return // a publisher needs no permission for the API
+		}
+		if err := s.failureOf(ctx, e); err != nil {
+			s.fail(err)
+		}
+		if ctx.Err() == nil { // otherwise, the command's error and giveUp have the facts
+			next(e)
+		}
+	}
+}
+
+// failureOf returns an error if e shows that further attempts to store a message are useless.
+func (s *storage) failureOf(ctx context.Context, e publisher.Event) error {
+	serverErr, isServerErr := errors.AsType[*publisher.ServerError](e.Err)
+	answer, isAnswer := errors.AsType[*publisher.JetStreamError](e.Err)
+	_, isTooLarge := errors.AsType[*publisher.PayloadError](e.Err)
+	isNotStored := e.Kind == publisher.EventNoReceiver || e.Kind == publisher.EventStoreDelayed
+	switch {
+	case e.Kind == publisher.EventServerError && isServerErr && e.Subject != "":
+		isSubscription := strings.Contains(serverErr.Text, "for Subscription to")
+		return &publisher.PermissionError{Subject: e.Subject, Subscription: isSubscription, Err: serverErr}
+	case isTooLarge, isNotStored && isServerErr:
+		return e.Err
+	case !isNotStored, errors.Is(e.Err, jsapi.ErrAway), isAnswer && jsapi.IsTemporary(answer):
+		return nil
+	case isAnswer:
+		return notStoredError(e.Subject, answer)
+	}
+	return s.checkStream(ctx, e.Subject)
+}
+
+// lookupTimeout limits the request of checkStream, which delays later events.
+const lookupTimeout = 5 * time.Second
+
+// checkStream returns an error if the JetStream API shows that no stream holds subj. Call it only for a message without
+// an ack: the API does not list the streams of other accounts and domains.
+func (s *storage) checkStream(ctx context.Context, subj string) error {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	request, _ := json.Marshal(map[string]string{"subject": subj}) // strings cause no error
+	reply, err := s.pub.Request(ctx, jsapi.StreamNames, request)
+	var names jsapi.Names
+	if err == nil {
+		err = jsapi.Decode(reply.Data, &names)
+	}
+	lacksAPI := errors.Is(err, publisher.ErrNoResponders) || jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled)
+	switch {
+	case lacksAPI && s.stored.Load() == 0: // after an ack, JetStream is only away
+		return errNoJetStream
+	case err == nil && len(names.Streams) == 0:
+		return noStreamError(subj)
+	}
+	return nil
+}

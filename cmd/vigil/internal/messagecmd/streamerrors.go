@@ -1,0 +1,71 @@
+package messagecmd
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"vigil/internal/programs/cli"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+var errNoJetStream = errors.New("the server has no JetStream for this account, or cannot reach it; " +
+	"enable it, for example with: vigil broker --jetstream --store_dir DIR")
+
+// noStreamError returns the error for a subject that no stream holds.
+func noStreamError(subj string) error {
+	return fmt.Errorf("no stream holds the subject %s; add one: vigil stream add NAME --subjects '%[1]s'", subj)
+}
+
+// JetStream's codes for a refused message.
+const (
+	codeAccountFull = 10002
+	codeServerFull  = 10023
+	codeStoreFailed = 10077 // also for each limit of a stream
+)
+
+// notStoredError returns the error for a message that a stream has refused.
+func notStoredError(subj string, answer *publisher.JetStreamError) error {
+	switch {
+	case answer.ErrCode == codeStoreFailed && strings.HasPrefix(answer.Description, "maximum"):
+		return fmt.Errorf("the stream for %s is full: %w; raise its limit with 'nats stream edit', or remove messages with 'nats stream purge'", subj, answer)
+	case answer.ErrCode == codeAccountFull || answer.ErrCode == codeServerFull:
+		return fmt.Errorf("the storage for streams is full: %w; raise the limit of the server or the account, or delete a stream with 'vigil stream rm'", answer)
+	}
+	return fmt.Errorf("the stream for %s has refused a message: %w", subj, answer)
+}
+
+// optionsToFlags replaces the Go options that errors of package subscriber name.
+var optionsToFlags = strings.NewReplacer(
+	"Replay(FromStream(name))", "--stream",
+	"Replay(Durable(name))", "--durable",
+	`Replay(FromStream("`, "--stream ", `"))`, "",
+	" FromStream ", " --stream ",
+	"for Durable,", "for --durable,",
+	" Durable ", " --durable ",
+	" FromSequence", " --start-sequence",
+	" FromTime", " --since",
+	"nats stream add", "vigil stream add",
+)
+
+// explainReplay returns the error of a subscription that reads a stream, with a remedy for the command line.
+func explainReplay(err error) error {
+	if err == nil {
+		return nil
+	}
+	original := cli.Text(err)
+	text := optionsToFlags.Replace(original)
+	isMissing := errors.Is(err, subscriber.ErrNoStream)
+	switch {
+	case isMissing && strings.Contains(text, "has no JetStream"):
+		return errNoJetStream
+	case isMissing && !strings.Contains(text, "vigil stream add"): // the name of --stream is unknown
+		return fmt.Errorf("%w; list the streams with 'vigil stream ls', or add one with 'vigil stream add'", err)
+	case errors.Is(err, subscriber.ErrBadOption):
+		return cli.Usagef("%s", text)
+	case text != original:
+		return errors.New(text)
+	}
+	return err
+}
