@@ -24,10 +24,19 @@ type storage struct {
 	note func(at time.Time, text string)
 	fail context.CancelCauseFunc // ends the context of the command
 
-	sent, stored atomic.Int64 // numbers of messages
+	sent, stored atomic.Int64  // numbers of messages
+	caughtUp     chan struct{} // gets a value when stored reaches sent
 }
 
-func (s *storage) countStored(publisher.Msg, publisher.Stored) { s.stored.Add(1) }
+func (s *storage) countStored(publisher.Msg, publisher.Stored) {
+	stored := s.stored.Add(1)
+	if stored == s.sent.Load() {
+		select {
+		case s.caughtUp <- struct{}{}:
+		default:
+		}
+	}
+}
 
 // send publishes m. It waits for the ack of only the first message, so that no others are sent if there is no stream.
 func (s *storage) send(ctx context.Context, m *publisher.Msg) error {
@@ -56,8 +65,27 @@ func (s *storage) storeFirst(ctx context.Context, m *publisher.Msg) error {
 	return err
 }
 
-// finish waits for the last ack, and closes the publisher. It returns nil only if each message is stored.
+// drainAfter is how long finish waits for acks before it calls drain.
+const drainAfter = 2 * time.Second
+
+// finish waits for the last ack. It returns nil only if each message is stored.
 func (s *storage) finish(ctx context.Context) error {
+	overdue := time.After(drainAfter)
+	for s.countWaiting() > 0 {
+		select {
+		case <-s.caughtUp:
+		case <-overdue:
+			return s.drain(ctx)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// drain waits until the publisher expects no more acks, and closes it. It returns nil only if each message is stored.
+func (s *storage) drain(ctx context.Context) error {
+	_ = s.pub.Flush(ctx) // takes the error of a refused API request, with which Drain would not wait
 	err := s.pub.Drain(ctx)
 	switch {
 	case s.countWaiting() == 0:

@@ -1,0 +1,193 @@
+//go:build slow
+
+package cli_test
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+)
+
+const usersOfOrders = `
+no_auth_user: admin
+authorization { users: [
+	{user: admin, password: p}
+	{user: writer, password: p, permissions: {publish: "orders.1", subscribe: "_INBOX.>"}}
+	{user: noinbox, password: p, permissions: {subscribe: "other"}}
+	{user: noack, password: p, permissions: {publish: "$JS.API.>"}}
+]}`
+
+// withOrders runs test at both servers, with the stream ORDERS. url is the flag for the server.
+func withOrders(t *testing.T, test func(t *testing.T, url string, js jetstream.JetStream)) {
+	t.Parallel()
+	servers := map[string]func(t *testing.T, conf string) string{
+		"vigil": func(t *testing.T, conf string) string { return runBroker(t, "-c", conf).url },
+		"nats-server": func(t *testing.T, conf string) string {
+			options := testenv.MustGet[*server.Options](t)(server.ProcessConfigFile(conf))
+			return natsserver.Start(t, *options).ClientURL()
+		},
+	}
+	for name, startServer := range servers {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			conf := filepath.Join(t.TempDir(), "conf")
+			writeConf(t, conf, fmt.Sprintf("host: \"127.0.0.1\"\nport: -1\njetstream {store_dir: %q}%s", t.TempDir(), usersOfOrders))
+			url := startServer(t, conf)
+			js := streamsOf(t, url)
+			defer js.Conn().Close()
+			createStream(t, js, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>", "some.1"}})
+			test(t, "--server="+url, js)
+		})
+	}
+}
+
+func createStream(t testing.TB, js jetstream.JetStream, config jetstream.StreamConfig) jetstream.Stream {
+	t.Helper()
+	return testenv.MustGet[jetstream.Stream](t)(js.CreateStream(t.Context(), config))
+}
+
+func numberedLines(first, last int) string {
+	var b strings.Builder
+	for n := first; n <= last; n++ {
+		fmt.Fprintln(&b, n)
+	}
+	return b.String()
+}
+
+// wantFailures runs the command lines at the same time. Each must end with this status, and with its text in the last line.
+func wantFailures(t *testing.T, status int, url string, texts map[string]string) {
+	t.Helper()
+	running := make(map[string]*process)
+	for line := range texts {
+		running[line] = start(t, nil, "", append(strings.Fields(line), url)...)
+	}
+	for line, p := range running {
+		p.wantStatus(t, status)
+		lines := strings.Split(strings.TrimSpace(p.stderr.String()), "\n")
+		if last := lines[len(lines)-1]; !strings.Contains(last, texts[line]) {
+			t.Errorf("%s: printed %q, want %q", line, last, texts[line])
+		}
+	}
+}
+
+func TestSubStartsInAStream(t *testing.T) {
+	withOrders(t, func(t *testing.T, url string, _ jetstream.JetStream) {
+		// This user may not use the JetStream API.
+		start(t, nil, numberedLines(1, 5000), "pub", url, "orders.1", "-", "-J", "--user=writer", "--password=p").wantStatus(t, 0)
+		for _, c := range []struct{ args, want string }{
+			{"orders.> --all --count 5000", numberedLines(1, 5000)},
+			{"orders.> --since 1h --count 1", "1\n"},
+			{"--stream ORDERS --start-sequence 7 --count 2", "7\n8\n"},
+			{"orders.> --new --wait 50ms", ""},
+			{"orders.> --durable d --all --count 300", numberedLines(1, 300)},
+			{"orders.> --durable d --all --count 1", "301\n"},
+			{"orders.> --durable d --count 300", numberedLines(302, 601)},
+		} {
+			got, _ := run(t, 0, append([]string{"sub", url, "--raw"}, strings.Fields(c.args)...)...)
+			if got != c.want {
+				t.Errorf("%s: printed %.100q, want %.100q", c.args, got, c.want)
+			}
+		}
+	})
+}
+
+func TestPubAndSubNameTheRemedy(t *testing.T) {
+	withOrders(t, func(t *testing.T, url string, js jetstream.JetStream) {
+		for _, subject := range []string{"plain", "some.2"} {
+			_, err := js.Conn().SubscribeSync(subject)
+			testenv.Must(t, err)
+		}
+		createStream(t, js, jetstream.StreamConfig{Name: "small", MaxMsgs: 2, Discard: jetstream.DiscardNew})
+		run(t, 0, "pub", url, "orders.1", "x", "-J")
+		wantFailures(t, 1, url, map[string]string{
+			"pub -J none x":               "vigil stream add NAME --subjects 'none'",
+			"pub -J plain x --count 0":    "vigil stream add NAME --subjects 'plain'",
+			"pub -J some.{n} x --count 2": "vigil stream add",
+			"pub -J small x --count 0":    "is full",
+
+			"sub none --all":    "vigil stream add NAME --subjects 'none'",
+			"sub --stream NONE": "vigil stream ls",
+			"sub some.* --all":  "with --stream ORDERS",
+			"sub > --all":       "choose one with --stream",
+		})
+		wantFailures(t, 1, url, map[string]string{
+			"pub -J small x": "is full",
+
+			"pub -J orders.{n} x --count 2 --user writer --password p":           `no permission to publish to "orders.2"`,
+			"pub -J orders.1 x --user noinbox --password p":                      `no permission to subscribe to "_INBOX.`,
+			"sub orders.> --all --user writer --password p":                      `no permission to publish to "$JS.API.`,
+			"sub orders.> --all --durable d --count 1 --user noack --password p": `no permission to publish to "$JS.ACK.`,
+		})
+		wantFailures(t, 3, url, map[string]string{"pub -J plain x --timeout 20ms": "--timeout"})
+	})
+}
+
+func TestPubAndSubWithoutJetStream(t *testing.T) {
+	brokers(t, func(t *testing.T, url string) {
+		wantFailures(t, 1, "--server="+url, map[string]string{
+			"pub -J s x":  "vigil broker --jetstream",
+			"sub s --all": "vigil broker --jetstream",
+		})
+	})
+}
+
+// The command fails while it waits for input.
+func TestPubEndsWithItsStream(t *testing.T) {
+	withOrders(t, func(t *testing.T, url string, js jetstream.JetStream) {
+		stdin, input, err := os.Pipe()
+		testenv.Must(t, err)
+		defer stdin.Close()
+		defer input.Close()
+		pub := startWith(t, nil, nil, stdin, "pub", url, "orders.1", "-", "-J")
+		testenv.MustGet[int](t)(io.WriteString(input, "1\n2\n"))
+		run(t, 0, "sub", url, "orders.>", "--all", "--count=2")
+		testenv.Must(t, js.DeleteStream(t.Context(), "ORDERS"))
+		testenv.MustGet[int](t)(io.WriteString(input, "3\n"))
+		pub.wantStatus(t, 1)
+		pub.stderr.awaitText(t, "vigil stream add")
+	})
+}
+
+func TestDurableContinuesAfterCtrlC(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("a process cannot send Ctrl-C")
+	}
+	withOrders(t, func(t *testing.T, url string, _ jetstream.JetStream) {
+		pub := start(t, nil, "", "pub", url, "orders.1", "{n}", "-J", "--count=0", "--every=100us")
+		args := []string{"sub", url, "orders.>", "--raw", "--all", "--durable=d"}
+		sub := start(t, nil, "", args...)
+		sub.stdout.awaitText(t, "\n100\n")
+		testenv.Must(t, sub.cmd.Process.Signal(os.Interrupt))
+		sub.wantStatus(t, 130)
+		rest, _ := run(t, 0, append(args, "--count=100")...)
+		if got := sub.stdout.String() + rest; got != numberedLines(1, strings.Count(got, "\n")) {
+			t.Errorf("both runs printed %q", got)
+		}
+		testenv.Must(t, pub.cmd.Process.Signal(os.Interrupt))
+		pub.wantStatus(t, 130)
+	})
+}
+
+func TestWrongFlagsForStreams(t *testing.T) {
+	t.Parallel()
+	wantFailures(t, 2, "--server="+runBroker(t, "-p", "-1").url, map[string]string{
+		"pub -J s x --reply r":                "exclude each other",
+		"sub s --all --since 1m":              "--all and --since",
+		"sub s --durable=":                    "want a name",
+		"sub s --durable a.b":                 `--durable "a.b"`,
+		"sub s --start-sequence 0":            "want 1 or more",
+		"sub s --new --queue q":               "the same --durable",
+		"sub a b --durable d":                 "only one SUBJECT",
+		"sub s --durable d --report-subjects": "exclude each other",
+	})
+}
