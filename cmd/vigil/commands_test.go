@@ -121,3 +121,12 @@ func TestManAndCompletionPrint(t *testing.T) {
 	sh.start("man").wantSuccess(`.TH "VIGIL"`)
 	sh.start("completion bash").wantSuccess("__start_vigil")
 }
+
+func TestStreamIsAddedAndRemoved(t *testing.T) {
+	sh := newShell(t)
+	flags := " --timeout 2m" + at(sh.start("broker -p -1 --jetstream --store_dir data").line())
+	sh.start("stream add ORDERS --subjects orders.> --max-age 7d" + flags).wantSuccess("max-age      7d\n")
+	sh.start("stream info ORDERS --json" + flags).wantSuccess(`"subjects":["orders.>"]`)
+	sh.start("stream rm ORDERS --force" + flags).wantSuccess("removed")
+	sh.start("stream ls" + flags).wantSuccess("no streams")
+}

@@ -5,6 +5,7 @@
 //	vigil pub orders.new hello   publish a message
 //	vigil req time.in paris      send a request and print the reply
 //	vigil reply time.in noon     answer requests
+//	vigil stream                 add, list and remove streams, which store messages
 //	vigil ping                   measure round-trip times, show the connection's state
 //	vigil check connection       check a connection, for Nagios or Prometheus
 //	vigil doctor orders.new      find out why a subscriber receives nothing
@@ -33,6 +34,7 @@ import (
 	"vigil/cmd/vigil/internal/messagecmd"
 	"vigil/cmd/vigil/internal/movecmd"
 	"vigil/cmd/vigil/internal/proxycmd"
+	"vigil/cmd/vigil/internal/streamcmd"
 	"vigil/internal/programs/cli"
 )
 
@@ -74,7 +76,7 @@ func rootCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	addGroup(root, "Find a problem, with any NATS server:", doctorcmd.Doctor(), messagecmd.Ping(), messagecmd.Check(), brokercmd.BrokerForTests())
-	addGroup(root, "Send and receive, with any NATS server:", messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), connect.ContextCommand())
+	addGroup(root, "Send and receive, with any NATS server:", messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), streamcmd.Stream(), connect.ContextCommand())
 	addGroup(root, "Detect a dead server for programs in other languages:", proxycmd.Proxy())
 	addGroup(root, "Vigil's broker:", brokercmd.Broker(), movecmd.Move())
 	root.AddCommand(versionCommand(), cli.ManCommand(root))

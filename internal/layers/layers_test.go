@@ -95,7 +95,7 @@ var layers = [][]string{
 	{"internal/lab/fault", "internal/lab/natsjs", "internal/lab/report"},
 	{"cmd/vigil/internal/control", "cmd/vigil/internal/output", "internal/lab"},
 	{"cmd/vigil/internal/connect", "internal/lab/..."},
-	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd", "cmd/vigil/internal/proxycmd"},
+	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd", "cmd/vigil/internal/proxycmd", "cmd/vigil/internal/streamcmd"},
 	{"cmd/vigil", "cmd/vigil-lab", "examples/...", "integration/...", "vigil"},
 }
 

@@ -1,0 +1,94 @@
+package streamcmd
+
+import (
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"vigil/internal/programs/cli"
+	"vigil/internal/subject"
+	"vigil/publisher"
+)
+
+// maxReplicas is nats-server's limit.
+const maxReplicas = 5
+
+// addFlags are the flags of vigil stream add.
+type addFlags struct {
+	commonFlags
+	subjects string
+	stream   publisher.StreamConfig // without the name and the subjects
+}
+
+func addCommand() *cobra.Command {
+	var f addFlags
+	cmd := &cobra.Command{
+		Use:     "add NAME --subjects SUBJECTS",
+		Aliases: []string{"create"},
+		Short:   "Create a stream unless it exists, and print its limits",
+		Long: `Create a stream on disk, and print the limits that apply. At --max-age or --max-bytes,
+the stream removes its oldest messages, also unread ones. Without them, it grows
+until the server's space for streams is full.
+
+The command can be repeated, and never changes an existing stream. It fails if that
+stream contradicts a flag, is only in memory, or removes messages when they are acked.`,
+		Example: `  vigil stream add ORDERS --subjects 'orders.>'
+  vigil stream add SHOP --subjects 'carts.*,payments.>' --max-age 7d --max-bytes 1GB`,
+		Args:    cobra.ExactArgs(1),
+		PreRunE: checkName,
+		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+	}
+	f.register(cmd)
+	flags := cmd.Flags()
+	flags.Var(cli.List(&f.subjects), "subjects", "the `subjects` to store, separated by commas or spaces; may be repeated")
+	flags.Var(ageFlag(&f.stream.MaxAge), "max-age", "remove messages after this `time`, such as 12h, 7d or 1y (default unlimited)")
+	flags.Var(sizeFlag(&f.stream.MaxBytes), "max-bytes", "remove the oldest messages above this `size`, such as 500MB (default unlimited)")
+	flags.IntVar(&f.stream.Replicas, "replicas", 0, "store each message on this many servers of a cluster (default 1)")
+	flags.Var(ageFlag(&f.stream.DuplicateWindow), "dupe-window", "store a message only once if it is sent again within this `time` (default 2m, at most --max-age)")
+	return cmd
+}
+
+func (f *addFlags) run(cmd *cobra.Command, name string) error {
+	cfg, err := f.config(name, cmd.Flags().Changed("replicas"))
+	if err != nil {
+		return err
+	}
+	ctx := cmd.Context()
+	return f.withServer(ctx, func(s server) error {
+		if err := s.ensure(ctx, cfg); err != nil {
+			return err
+		}
+		info, err := s.info(ctx, name) // an existing stream can have limits that cfg has no fields for
+		if err != nil {
+			return err
+		}
+		return f.printer(cmd).stream(info)
+	})
+}
+
+// config checks the flags, and returns the stream that they describe.
+func (f *addFlags) config(name string, hasReplicas bool) (publisher.StreamConfig, error) {
+	cfg := f.stream
+	cfg.Name = name
+	cfg.Subjects = strings.FieldsFunc(f.subjects, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	for _, s := range cfg.Subjects {
+		if err := subject.CheckPattern(s); err != nil {
+			return cfg, cli.Usagef("--subjects: %v", err)
+		}
+		if subject.Overlap(s, "$JS.API.>") {
+			return cfg, cli.Usagef("--subjects %q would also store the requests to JetStream; begin with a word, such as 'orders.>'", s)
+		}
+	}
+	switch {
+	case len(cfg.Subjects) == 0:
+		return cfg, cli.Usagef("missing the subjects to store, such as --subjects 'orders.>'")
+	case hasReplicas && (cfg.Replicas < 1 || cfg.Replicas > maxReplicas):
+		return cfg, cli.Usagef("--replicas %d: want 1 to %d", cfg.Replicas, maxReplicas)
+	case cfg.DuplicateWindow == unlimited:
+		return cfg, cli.Usagef("--dupe-window: want a time above 0, such as 2m")
+	case cfg.MaxAge > 0 && cfg.DuplicateWindow > cfg.MaxAge:
+		return cfg, cli.Usagef("--dupe-window %s: want at most --max-age (%s)", formatAge(cfg.DuplicateWindow), formatAge(cfg.MaxAge))
+	}
+	return cfg, nil
+}

@@ -1,0 +1,85 @@
+package streamcmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"vigil/internal/programs/cli"
+	"vigil/internal/units"
+)
+
+// removeFlags are the flags of vigil stream rm.
+type removeFlags struct {
+	commonFlags
+	force bool
+}
+
+func removeCommand() *cobra.Command {
+	var f removeFlags
+	cmd := &cobra.Command{
+		Use:     "rm NAME",
+		Aliases: []string{"delete"},
+		Short:   "Remove a stream with its messages and consumers",
+		Long: `Remove a stream with its messages and consumers. This cannot be undone, so the
+command asks first. Without a terminal, or with --json, it needs --force.`,
+		Args:    cobra.ExactArgs(1),
+		PreRunE: checkName,
+		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+	}
+	f.register(cmd)
+	cmd.Flags().BoolVarP(&f.force, "force", "f", false, "do not ask")
+	return cmd
+}
+
+func (f *removeFlags) run(cmd *cobra.Command, name string) error {
+	canAsk := cli.Terminal(os.Stdin) && cli.Terminal(os.Stderr) && !f.JSON
+	if !f.force && !canAsk {
+		return cli.Usagef("cannot ask without a terminal, or with --json; add --force to remove %q with all its messages", name)
+	}
+	ctx := cmd.Context()
+	return f.withServer(ctx, func(s server) error {
+		if !f.force {
+			info, err := s.info(ctx, name)
+			if err != nil {
+				return err
+			}
+			if err := confirm(ctx, info, os.Stdin, os.Stderr); err != nil {
+				return err
+			}
+		}
+		if err := s.remove(ctx, name); err != nil {
+			return err
+		}
+		return f.printer(cmd).removed(name)
+	})
+}
+
+var errDeclined = errors.New("the stream was not removed")
+
+// confirm asks whether to remove a stream. It returns nil only for a yes.
+func confirm(ctx context.Context, s streamInfo, in io.Reader, out io.Writer) error {
+	fmt.Fprintf(out, "Remove the stream %s with %s and %s? [y/N] ",
+		cell(s.Config.Name), units.Count(s.State.Messages, "message"), units.Count(s.State.Consumers, "consumer"))
+	answers := make(chan string, 1)
+	// A read of standard input cannot be interrupted. So this goroutine may end only with the process.
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // no input means no
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case answer := <-answers:
+		if answer != "y" && answer != "yes" {
+			return errDeclined
+		}
+		return nil
+	}
+}

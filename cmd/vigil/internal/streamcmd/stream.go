@@ -1,0 +1,82 @@
+// Package streamcmd has the command vigil stream, which adds, lists, shows and removes streams at any NATS server.
+package streamcmd
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/jsapi"
+	"vigil/internal/programs/cli"
+	"vigil/publisher"
+)
+
+// Stream returns the command vigil stream.
+func Stream() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "stream",
+		Short: "Manage streams, which store messages so that subscribers miss none",
+		Long: `A stream stores the messages of some subjects. 'vigil pub --jetstream' waits until a
+message is stored, and 'vigil sub --durable' continues where it has stopped. The
+server needs JetStream. To change a stream, and for all other settings, use the
+nats tool.`,
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			return cli.Usagef("missing subcommand; use add, ls, info or rm, such as 'vigil stream ls'")
+		},
+	}
+	cmd.AddCommand(addCommand(), listCommand(), infoCommand(), removeCommand())
+	return cmd
+}
+
+// defaultTimeout is longer than the 9 s in which a cluster elects a leader.
+const defaultTimeout = 15 * time.Second
+
+// commonFlags are the flags of all subcommands.
+type commonFlags struct {
+	connect.Flags
+	timeout time.Duration
+}
+
+func (f *commonFlags) register(cmd *cobra.Command) {
+	f.Register(cmd)
+	f.RegisterJSON(cmd)
+	cmd.Flags().Var(cli.Time(&f.timeout, defaultTimeout), "timeout", "how long to wait for an answer of JetStream")
+}
+
+// withServer connects, and calls do.
+func (f *commonFlags) withServer(ctx context.Context, do func(server) error) error {
+	if f.timeout <= 0 {
+		return cli.Usagef("--timeout %v: want more than 0", f.timeout)
+	}
+	conn, err := f.Connector()
+	if err != nil {
+		return err
+	}
+	printEvent := conn.OnEvent
+	conn.OnEvent = func(e publisher.Event) {
+		if e.Kind != publisher.EventConnected { // the result shows that
+			printEvent(e)
+		}
+	}
+	pub, err := conn.Publisher(ctx, "vigil stream")
+	if err != nil {
+		return err
+	}
+	defer pub.Close()
+	return connect.ExplainPermission(do(server{pub: pub, timeout: f.timeout}))
+}
+
+// checkName is the PreRunE of the commands whose argument is the name of a stream.
+func checkName(_ *cobra.Command, args []string) error {
+	if err := jsapi.CheckStreamName(args[0]); err != nil {
+		return &cli.UsageError{Err: err}
+	}
+	return nil
+}
+
+func (f *commonFlags) printer(cmd *cobra.Command) printer {
+	return printer{out: cmd.OutOrStdout(), asJSON: f.JSON}
+}
