@@ -35,8 +35,8 @@ const (
 	EventRetrying
 	// EventResumed: there is a connection again, and the broker has confirmed all subscriptions, except those that it
 	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, TakenBack, TakeBackErr, Attempt,
-	// PublishersAtRisk, SilentServers, QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it
-	// also sets Err, which wraps a *PermissionError for each of them.
+	// PublishersAtRisk, SilentServers, QueueGroupsAtRisk, ConfirmedAtRisk and CatchesUp. If the broker has refused
+	// subscriptions, it also sets Err, which wraps a *PermissionError for each of them.
 	EventResumed
 	// EventLameDuck: the broker entered lame duck mode: it will stop soon. If the client knows another broker, it moves
 	// there. Sets Server.
@@ -60,8 +60,8 @@ const (
 	EventClosed
 	// EventCaughtUp: a subscription with Replay has received the messages that its stream stored while the connection
 	// was lost or the program was not running. The event also occurs if the stream has dropped messages before they
-	// were received. Only subscribers emit it. Sets Subject, Late and Dropped. It also sets Err if the stream was
-	// deleted and created again.
+	// were received. Only subscribers emit it. Sets Subject, Late, Dropped and NoneMissed. It also sets Err if the
+	// stream was deleted and created again. After a lost connection, it occurs even if no message was late.
 	EventCaughtUp
 	// EventReplayFailed: a subscription with Replay cannot read its stream, and tries again. Only subscribers emit it.
 	// Sets Subject and Err.
@@ -182,6 +182,9 @@ type Event struct {
 	// ConfirmedAtRisk is true if a publisher with Config.Confirmed has lost a server of a cluster. A confirmation proves
 	// that this server had a message, not that it has passed it on. Set for Resumed.
 	ConfirmedAtRisk bool
+	// CatchesUp is true if all subscriptions read streams. They now fetch the messages of the deaf window, and each
+	// reports the result with an EventCaughtUp. Replies to requests are not fetched. Set for Resumed.
+	CatchesUp bool
 
 	// PeerHeard is when the broker last received data from this client on the lost connection, by this client's clock.
 	// Set for Resumed, if the broker is Vigil's own and still knows that connection. See CutFromBroker.
@@ -212,6 +215,12 @@ type Event struct {
 
 	// Late counts the messages that were received late, from the stream. Set for CaughtUp.
 	Late int64
+	// NoneMissed is true if it is proved that the subscription has missed none of the messages that the stream stored
+	// meanwhile. With a shared Durable, other programs may have received some of them. Set for CaughtUp.
+	//
+	// It can be false without Dropped or Err. For example, the stream has removed messages from its middle, and their
+	// subjects are unknown.
+	NoneMissed bool
 
 	// Subject is the subject of the subscription for SlowConsumer, CaughtUp and ReplayFailed. For NoReceiver it is that
 	// of the first message without a subscriber. For ServerError it is that of the refused message or subscription, if
@@ -289,13 +298,7 @@ func (e Event) String() string {
 	case EventNoReceiver:
 		fmt.Fprintf(&b, ": %s: %v: %v", e.Subject, e.Unconfirmed, e.Err)
 	case EventCaughtUp:
-		fmt.Fprintf(&b, ": %s: %s received late", e.Subject, units.Count(e.Late, "message"))
-		if e.Dropped.Messages > 0 {
-			fmt.Fprintf(&b, "; the stream had dropped %s", units.Count(e.Dropped.Messages, "message"))
-		}
-		if e.Err != nil {
-			fmt.Fprintf(&b, "; %v", e.Err)
-		}
+		e.writeCaughtUp(&b)
 	case EventProtected:
 		fmt.Fprintf(&b, ": also subscribed at %s", e.Server)
 		if len(e.SilentServers) > 0 {
@@ -335,6 +338,8 @@ func (e Event) missing() string {
 	window := fmt.Sprintf("messages published from %s to %s may be missing", e.DeafFrom.Format(timeOfDay), e.DeafTo.Format(timeOfDay))
 	servers := strings.Join(append([]string{"the old server"}, e.SilentServers...), " or at ")
 	switch {
+	case e.CatchesUp:
+		return "catching up from the stream"
 	case e.Deaf() == 0 && e.PublishersAtRisk:
 		return "no message was missed, except perhaps from publishers at " + servers
 	case e.Deaf() == 0:
@@ -343,6 +348,21 @@ func (e Event) missing() string {
 		return window + ", and later ones from publishers at " + servers
 	}
 	return window
+}
+
+func (e Event) writeCaughtUp(b *strings.Builder) {
+	fmt.Fprintf(b, ": %s: %s received late", e.Subject, units.Count(e.Late, "message"))
+	switch {
+	case e.NoneMissed:
+		b.WriteString("; no message was missed")
+	case e.Dropped.Messages > 0:
+		fmt.Fprintf(b, "; the stream had removed %s", units.Count(e.Dropped.Messages, "message"))
+	case e.Err == nil:
+		b.WriteString("; it is unknown whether the stream had removed others")
+	}
+	if e.Err != nil {
+		fmt.Fprintf(b, "; %v", e.Err)
+	}
 }
 
 func (e Event) writeUnconfirmed(b *strings.Builder) {

@@ -70,10 +70,9 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 	config := jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverSeq}
 	c.expectsLast = false
 	c.mayHavePending = false
-	c.catchUp.restartCounts()
+	c.beginCatchUp(s, existing)
 	c.keepsAcked = s.Config.Retention != jsapi.Interest && s.Config.Retention != jsapi.WorkQueue
 	hadPosition := c.hasPosition()
-	c.catchUp.mustReport = hadPosition || existing != nil
 	isNewStream := existing == nil && c.isNewStream(s)
 	continuesPosition := hadPosition && existing == nil && !isNewStream
 	c.identity.update(s, continuesPosition)
@@ -113,6 +112,52 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 		config.StartSeq = c.lastSeq
 	}
 	return config
+}
+
+// beginCatchUp starts the catch-up for a new consumer. Call it before the position changes.
+func (c *cursor) beginCatchUp(s *jsapi.Stream, existing *jsapi.Consumer) {
+	position := c.checkedSeq
+	if existing != nil && c.lastSeq == 0 { // only the broker has the position
+		position = existing.Delivered.Stream
+		if existing.Unacked > 0 {
+			position = existing.AckFloor.Stream
+		}
+	}
+	continues := c.hasPosition() || existing != nil
+	c.catchUp.begin(position, continues)
+	c.catchUp.end = s.State.LastSeq
+	c.catchUp.resolveSkipped(0) // forgets them: the stream may have dropped them much later
+	if !continues || c.byTime || c.isNewStream(s) || s.State.LastSeq < position {
+		c.catchUp.loseTrack()
+	}
+}
+
+// handleLoss is called when the connection is lost. An EventCaughtUp will follow.
+func (c *cursor) handleLoss() {
+	c.catchUp.begin(c.checkedSeq, true)
+	c.catchUp.isAfterLoss = true
+}
+
+// handleStreamState continues the catch-up with a state that was requested in its present phase.
+func (c *cursor) handleStreamState(s *jsapi.StreamState) {
+	switch c.catchUp.phase {
+	case awaitsEnd:
+		c.catchUp.end = s.LastSeq
+		c.catchUp.awaitBacklog(c.lastSeq >= s.LastSeq)
+	case awaitsProof:
+		c.catchUp.prove(s)
+	}
+}
+
+// lacksDelivered reports whether a durable consumer waits for the acks of messages after our last
+// one. They were lost on the way, we have released them, or another program has them.
+func (c *cursor) lacksDelivered(consumer *jsapi.Consumer) bool {
+	return c.durable && consumer.Unacked > 0 && consumer.Delivered.Stream > c.lastSeq
+}
+
+// hasAllOf reports whether a consumer has no more messages for us.
+func (c *cursor) hasAllOf(consumer *jsapi.Consumer) bool {
+	return consumer.NumPending == 0 && !c.lacksDelivered(consumer)
 }
 
 // isNewStream reports whether s is another stream with the name of the one that we have read.
@@ -159,7 +204,11 @@ func (c *cursor) consumerStarted(made *jsapi.Consumer) {
 	c.nextDelivery = made.Delivered.Consumer + 1
 	c.awaited = 0
 	c.received = 0
-	c.catchUp.backlog = made.NumPending
+	c.catchUp.redeliveryEnd = 0
+	if c.lacksDelivered(made) {
+		c.catchUp.redeliveryEnd = made.Delivered.Stream
+	}
+	c.catchUp.awaitBacklog(c.hasAllOf(made))
 }
 
 // handleDelivery classifies a delivery, and moves the position if it is new. For a durable
@@ -175,6 +224,7 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 		c.nextDelivery = d.ConsumerSeq + 1
 		isNew := c.unacked.add(d, reply)
 		if !isNew { // a broker that crashed may have lost the ack
+			c.checkedSeq = max(c.checkedSeq, d.StreamSeq)
 			c.catchUp.countBacklog(d)
 			return duplicateDelivery
 		}
@@ -239,10 +289,7 @@ func (c *cursor) advance(d *jsapi.Delivery) {
 	c.hasPending = d.Pending > 0
 	// New messages also wait in the stream while an ack or a pull request is missing.
 	c.mayHavePending = c.hasPending || c.durable || c.awaited == 0
-	if c.catchUp.backlog > 0 {
-		c.catchUp.late++
-	}
-	c.catchUp.countBacklog(d)
+	c.catchUp.countNew(d)
 }
 
 // releasePrefetched releases the prefetched messages, to be delivered again. It keeps the message
@@ -262,13 +309,17 @@ func (c *cursor) releasePrefetched() {
 func (c *cursor) handleStatus(s *jsapi.Status) bool {
 	switch s.Kind {
 	case jsapi.Idle:
-		if c.durable || s.ConsumerSeq == 0 {
+		if c.durable {
 			return true
 		}
 		if s.ConsumerSeq >= c.nextDelivery {
 			return false // its last delivery was lost
 		}
-		if s.ConsumerSeq == c.nextDelivery-1 && s.StreamSeq > c.checkedSeq {
+		if s.ConsumerSeq != c.nextDelivery-1 {
+			return true
+		}
+		c.catchUp.endBacklog()
+		if s.ConsumerSeq > 0 && s.StreamSeq > c.checkedSeq {
 			c.checkedSeq = s.StreamSeq
 			c.byTime = false
 			c.gapUnknown = false
@@ -288,15 +339,16 @@ func (c *cursor) handleStatus(s *jsapi.Status) bool {
 func (c *cursor) takeReport(isCheckDue bool) (report catchUpReport, ok bool) {
 	hasLoss := c.catchUp.dropped > 0 || c.recreated
 	isLossDue := hasLoss && isCheckDue
-	hasCaughtUp := c.consumer != "" && c.catchUp.backlog == 0
+	hasCaughtUp := c.consumer != "" && c.catchUp.phase == upToDate
 	isReportDue := c.catchUp.mustReport || isLossDue
 	if !hasCaughtUp || !isReportDue {
 		return report, false
 	}
+	isNews := hasLoss || c.catchUp.late > 0 || c.catchUp.isAfterLoss
 	report = c.catchUp.takeCounts()
 	report.recreated = c.recreated
 	c.recreated = false
-	return report, report != catchUpReport{}
+	return report, isNews
 }
 
 // startPosition is where a subscription with Replay starts if it has no position yet.

@@ -162,8 +162,12 @@ func (r *replay) run() {
 	checks := &streamChecks{replay: r}
 	wait := minReplayWait
 	errs := errorFilter{}
+	var connected, lost <-chan struct{}
 	for {
-		connected, lost := r.connSignal.channels()
+		if isClosed(lost) {
+			r.handleLoss()
+		}
+		connected, lost = r.connSignal.channels()
 		select {
 		case <-connected:
 		case <-r.sub.queue.finished:

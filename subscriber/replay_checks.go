@@ -18,11 +18,59 @@ type streamChecks struct {
 
 // run makes the requests that are due. A request that fails is repeated in a later run.
 func (c *streamChecks) run(ctx context.Context) {
-	_, lost := c.replay.connSignal.channels()
-	caller := c.replay.newCaller(lost, &c.errs, maxRequestTime)
+	caller := c.newCaller()
+	c.checkBacklog(ctx, caller)
+	c.checkCatchUp(ctx)
 	c.checkSkipped(ctx, caller)
 	c.adjustPrefetch(ctx, caller)
 	c.checkReachable(ctx, caller)
+}
+
+func (c *streamChecks) newCaller() jsclient.Caller {
+	_, lost := c.replay.connSignal.channels()
+	return c.replay.newCaller(lost, &c.errs, maxRequestTime)
+}
+
+// checkCatchUp requests the state of the stream, if the next EventCaughtUp waits for it.
+func (c *streamChecks) checkCatchUp(ctx context.Context) {
+	r := c.replay
+	r.mu.Lock()
+	isNeeded := r.cursor.catchUp.phase.needsStreamState()
+	r.mu.Unlock()
+	if !isNeeded {
+		return
+	}
+	stream, err := r.source.StreamInfo(ctx, c.newCaller(), r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cursor.handleStreamState(&stream.State)
+	signal(r.wake)
+}
+
+// checkBacklog ends the wait for a backlog that a durable consumer no longer has. Other programs
+// have received it, or the stream has dropped it. An idle heartbeat does not show that: the
+// consumer also sends one while it waits for an ack.
+func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	isWaiting := r.cursor.catchUp.phase == awaitsBacklog && len(r.cursor.unacked.unhandled) == 0
+	r.mu.Unlock()
+	if !r.opts.isDurable || !isWaiting {
+		return
+	}
+	consumer, err := r.source.DurableInfo(ctx, caller, r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cursor.hasAllOf(consumer) {
+		r.cursor.catchUp.endBacklog()
+		signal(r.wake)
+	}
 }
 
 // checkSkipped counts the messages that the stream has dropped before we received them. It requests

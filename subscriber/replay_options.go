@@ -17,8 +17,8 @@ import (
 // The subscription starts with the messages that are stored from now on, or earlier with
 // [FromBeginning], [FromSequence] or [FromTime]. They arrive in the order of the stream, each once.
 // After a lost connection it continues after the last message received, and an EventCaughtUp has
-// the number of messages that arrived late. With [Durable] it also continues after a restart of the
-// program.
+// the number of messages that arrived late, and shows whether any was missed. With [Durable] it
+// also continues after a restart of the program.
 //
 // With Replay, Subscribe waits for the broker, for up to 10 s. It returns an error if the stream
 // cannot be read. If there is no stream, the error wraps ErrNoStream. While there is no connection,

@@ -14,6 +14,7 @@ type readLoop struct {
 	side    sideChecks     // runs checks
 	silence silenceTimeout // runs while a request is open, and no data of the consumer arrives
 	stall   silenceTimeout // runs while a redelivery makes no progress
+	phase   catchUpPhase   // in the last round of the loop
 	lostAt  time.Time      // zero unless a loss of the connection ends the loop
 }
 
@@ -48,11 +49,14 @@ func (l *readLoop) run(lost <-chan struct{}) error {
 		}
 		l.requestMore()
 		r.sendNaks()
+		l.startCatchUpCheck()
 		select {
 		case <-r.wake:
 		case <-r.sub.queue.space:
 		case <-lost:
 			now := time.Now()
+			l.side.stop() // its answers would be from before the loss
+			r.handleLoss()
 			nextLost, isKept := l.awaitSameConnection()
 			if !isKept {
 				l.lostAt = now
@@ -242,6 +246,26 @@ func (l *readLoop) requestMore() {
 	}
 }
 
+// handleLoss makes an EventCaughtUp follow a lost connection.
+func (r *replay) handleLoss() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cursor.handleLoss()
+}
+
+// startCatchUpCheck requests the state of the stream as soon as the catch-up needs it. If that
+// fails, or other checks are in progress, the next tick makes the request.
+func (l *readLoop) startCatchUpCheck() {
+	r := l.replay
+	before := l.phase
+	r.mu.Lock()
+	l.phase = r.cursor.catchUp.phase
+	r.mu.Unlock()
+	if l.phase != before && l.phase.needsStreamState() {
+		l.side.start(r.ctx, l.checks.checkCatchUp)
+	}
+}
+
 // emitCaughtUp emits an EventCaughtUp if there is something to report. For isCheckDue, see
 // cursor.takeReport.
 func (l *readLoop) emitCaughtUp(isCheckDue bool) {
@@ -253,11 +277,12 @@ func (l *readLoop) emitCaughtUp(isCheckDue bool) {
 		return
 	}
 	e := Event{
-		Kind:    EventCaughtUp,
-		At:      time.Now(),
-		Subject: r.sub.subject,
-		Late:    report.late,
-		Dropped: Tally{Messages: report.dropped},
+		Kind:       EventCaughtUp,
+		At:         time.Now(),
+		Subject:    r.sub.subject,
+		Late:       report.late,
+		Dropped:    Tally{Messages: report.dropped},
+		NoneMissed: report.noneMissed,
 	}
 	if report.recreated {
 		e.Err = errStreamRecreated

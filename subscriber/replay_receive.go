@@ -28,6 +28,7 @@ func (r *replay) handleDelivery(op *wire.Op, d *jsapi.Delivery) {
 	r.mu.Lock()
 	r.health.isActive = true
 	awaitedBefore := r.cursor.awaited
+	phaseBefore := r.cursor.catchUp.phase
 	reply := ""
 	if r.opts.isDurable {
 		if r.health.hasEnded {
@@ -55,7 +56,7 @@ func (r *replay) handleDelivery(op *wire.Op, d *jsapi.Delivery) {
 	// delivery between.
 	hasBecomeLow := awaitedBefore > low && r.cursor.awaited <= low
 	needsRequest := r.cursor.awaited == 0 || hasBecomeLow
-	hasCaughtUp := r.cursor.catchUp.mustReport && r.cursor.catchUp.backlog == 0
+	hasCaughtUp := r.cursor.catchUp.phase != phaseBefore
 	wake := needsRequest || hasCaughtUp || len(r.cursor.unacked.toAck) > 0
 	if kind == outOfSync {
 		r.health.end()
@@ -100,7 +101,7 @@ func (r *replay) handleStatus(op *wire.Op) {
 			r.health.fail(refusedPullError(r.cursor.consumer, &s, hasEverWorked))
 		}
 	}
-	if r.health.hasEnded || s.Kind != jsapi.Idle {
+	if r.health.hasEnded || s.Kind != jsapi.Idle || r.cursor.catchUp.mustReport {
 		signal(r.wake)
 	}
 }

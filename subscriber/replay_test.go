@@ -244,7 +244,7 @@ func replayContinuesAfterLoss(t *testing.T, keep keeper) {
 		b.restart(t)
 		b.store(t, "orders.new", n, n+50)
 		way.let()
-		if late := ev.Next(t, subscriber.EventCaughtUp); late.Err != nil || late.Late != 50 {
+		if late := ev.Next(t, subscriber.EventCaughtUp); late.Err != nil || late.Late != 50 || !late.NoneMissed {
 			t.Errorf("%v: want 50, and none missing", late)
 		}
 		expect(t, s, n, n+50)
@@ -367,7 +367,7 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 					t.Fatalf("the loop ended before %d", seen)
 				}
 				late := ev.Next(t, subscriber.EventCaughtUp)
-				if late.Dropped.Messages != c.gone || (late.Err != nil) != c.anew {
+				if late.Dropped.Messages != c.gone || (late.Err != nil) != c.anew || late.NoneMissed != (c.gone == 0 && !c.anew) {
 					t.Errorf("%v: want %d gone, anew: %v", late, c.gone, c.anew)
 				}
 			})

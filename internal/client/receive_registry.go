@@ -20,6 +20,7 @@ type subscription struct {
 	queue   string
 	lines   merge.Lines
 	isLocal bool // its messages concern only the own line
+	isInbox bool // it receives the replies for a publisher
 	handler func(*wire.Op)
 	refused func(*connection.PermissionError, int64) // as Config.OnRefused; may be nil
 
@@ -108,6 +109,23 @@ func (r *registry) count(s *subscription, n int) {
 func (r *registry) remove(s *subscription) {
 	delete(r.bySID, s.sid)
 	r.count(s, -1)
+}
+
+// readsOnlyStreams reports whether the program has subscriptions, and each can fetch its missed messages from a stream.
+func (r *registry) readsOnlyStreams() bool {
+	hasStream := false
+	for _, s := range r.bySID {
+		if s.isLocal || s.isInbox {
+			continue
+		}
+		isForStream := s.lines == merge.OnLeave && s.queue == ""
+		hasStarted := s.delivered.Load() > 0 // without an answer of JetStream, there is no position
+		if !isForStream || !hasStarted {
+			return false
+		}
+		hasStream = true
+	}
+	return hasStream
 }
 
 // length returns the size of the SUB's control line, as servers count it: without the name "SUB ".

@@ -12,20 +12,24 @@ import (
 // The connection's reader calls handler with every message, in order. handler must not block, must not keep the memory
 // of the Op, and must not call Close. The caller must have checked subject and queue.
 func (rx *receiver) Subscribe(subject, queue string, handler func(*wire.Op)) (sid string, err error) {
-	return rx.SubscribeOr(subject, queue, handler, nil)
+	return rx.SubscribeOn(OnDoubt, subject, queue, handler, nil)
 }
 
 // SubscribeOr is like Subscribe, but calls refused if the server refuses the subscription because of a limit: too
 // many subscriptions, or the SUB line is too long. refused is called once for each connection on which that happens. It
 // gets the connection's number, as Stats.Connections counts, and must not block. If it is already known that the line
-// is too long, SubscribeOr returns the error.
+// is too long, SubscribeOr returns the error. It is for the inboxes of a publisher, which Event.CatchesUp ignores.
 func (rx *receiver) SubscribeOr(subject, queue string, handler func(*wire.Op), refused func(e *connection.PermissionError, number int64)) (sid string, err error) {
-	return rx.SubscribeOn(OnDoubt, subject, queue, handler, refused)
+	return rx.subscribe(OnDoubt, subject, queue, handler, refused, true)
 }
 
 // SubscribeOn is like SubscribeOr, and selects when the subscription is also made at a second server. For a queue group,
-// that is always OnLeave.
+// that is always OnLeave. Without a queue group, OnLeave means that the subscription reads a stream.
 func (rx *receiver) SubscribeOn(lines Lines, subject, queue string, handler func(*wire.Op), refused func(e *connection.PermissionError, number int64)) (sid string, err error) {
+	return rx.subscribe(lines, subject, queue, handler, refused, false)
+}
+
+func (rx *receiver) subscribe(lines Lines, subject, queue string, handler func(*wire.Op), refused func(*connection.PermissionError, int64), isInbox bool) (sid string, err error) {
 	if queue != "" {
 		lines = OnLeave
 	}
@@ -39,6 +43,7 @@ func (rx *receiver) SubscribeOn(lines Lines, subject, queue string, handler func
 		rx.subs.remove(s)
 		return "", rx.cfg.Errors.addName(fmt.Errorf("subscribe: %w", subLineError(subject, queue)))
 	}
+	s.isInbox = isInbox
 	s.refused, s.sentAt = refused, time.Now()
 	rx.enqueueControl(func(dst []byte) []byte { return wire.AppendSub(dst, subject, queue, s.sid) })
 	if lines == Always {

@@ -67,6 +67,11 @@ type Record struct {
 	PublishersAtRisk bool `json:"publishers_at_risk,omitempty"`
 	// For events such as "lines differ": the number of messages that were discarded.
 	Dropped int64 `json:"dropped,omitempty"`
+	// For the event "resumed": all subscriptions read streams, and an event "caught up" follows for each.
+	CatchesUp bool `json:"catches_up,omitempty"`
+	// For the event "caught up": the number of messages that arrived late, and whether it is proved that none was missed.
+	Late       int64 `json:"late,omitempty"`
+	NoneMissed bool  `json:"none_missed,omitempty"`
 }
 
 // Encode returns a record as one line of JSON, without a line end.
@@ -104,7 +109,8 @@ func EventOf(e subscriber.Event) Record {
 	r := Record{Type: "event", Time: e.At, Event: e.Kind.String(), Server: e.Server, Attempt: e.Attempt,
 		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, TakenBack: e.TakenBack.Messages,
 		Missed: e.Missed, Subject: e.Subject, Text: e.String(),
-		QueueGroupsAtRisk: e.QueueGroupsAtRisk, PublishersAtRisk: e.PublishersAtRisk, Dropped: e.Dropped.Messages}
+		QueueGroupsAtRisk: e.QueueGroupsAtRisk, PublishersAtRisk: e.PublishersAtRisk, Dropped: e.Dropped.Messages,
+		CatchesUp: e.CatchesUp, Late: e.Late, NoneMissed: e.NoneMissed}
 	switch {
 	case e.Loss != nil:
 		r.Cause = e.Loss.Cause.String()
