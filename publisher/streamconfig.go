@@ -21,7 +21,7 @@ type StreamConfig struct {
 	// Subjects are the subjects that the stream stores, in any order. They may have wildcards. The default is Name.
 	Subjects []string
 	// MaxAge and MaxBytes limit the age of a message, and the size of all messages. At a limit, the stream removes its
-	// oldest messages, also unread ones. The default is no limit. A negative value requires that there is none.
+	// oldest messages, also unread ones. The default is no limit. A negative value also refuses an existing limit.
 	MaxAge   time.Duration
 	MaxBytes int64
 	// Replicas is the number of servers that store each message. The default is 1; more need a cluster of nats-servers.

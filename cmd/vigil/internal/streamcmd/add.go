@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/internal/jsapi"
 	"vigil/internal/programs/cli"
 	"vigil/internal/subject"
 	"vigil/publisher"
@@ -72,17 +73,7 @@ func (f *addFlags) config(name string, hasReplicas bool) (publisher.StreamConfig
 	cfg := f.stream
 	cfg.Name = name
 	cfg.Subjects = strings.FieldsFunc(f.subjects, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
-	for _, s := range cfg.Subjects {
-		if err := subject.CheckPattern(s); err != nil {
-			return cfg, cli.Usagef("--subjects: %v", err)
-		}
-		if subject.Overlap(s, "$JS.API.>") {
-			return cfg, cli.Usagef("--subjects %q would also store the requests to JetStream; begin with a word, such as 'orders.>'", s)
-		}
-	}
 	switch {
-	case len(cfg.Subjects) == 0:
-		return cfg, cli.Usagef("missing the subjects to store, such as --subjects 'orders.>'")
 	case hasReplicas && (cfg.Replicas < 1 || cfg.Replicas > maxReplicas):
 		return cfg, cli.Usagef("--replicas %d: want 1 to %d", cfg.Replicas, maxReplicas)
 	case cfg.DuplicateWindow == unlimited:
@@ -90,5 +81,26 @@ func (f *addFlags) config(name string, hasReplicas bool) (publisher.StreamConfig
 	case cfg.MaxAge > 0 && cfg.DuplicateWindow > cfg.MaxAge:
 		return cfg, cli.Usagef("--dupe-window %s: want at most --max-age (%s)", formatAge(cfg.DuplicateWindow), formatAge(cfg.MaxAge))
 	}
-	return cfg, nil
+	return cfg, checkSubjects(cfg.Subjects)
+}
+
+// checkSubjects finds the mistakes for which a server's refusal has no remedy.
+func checkSubjects(subjects []string) error {
+	if len(subjects) == 0 {
+		return cli.Usagef("missing the subjects to store, such as --subjects 'orders.>'")
+	}
+	for i, s := range subjects {
+		if err := subject.CheckPattern(s); err != nil {
+			return cli.Usagef("--subjects: %v", err)
+		}
+		if subject.Overlap(s, jsapi.Prefix+">") {
+			return cli.Usagef("--subjects %q would also store the requests to JetStream; begin with a word, such as 'orders.>'", s)
+		}
+		for _, earlier := range subjects[:i] {
+			if earlier != s && subject.Overlap(earlier, s) {
+				return cli.Usagef("--subjects %q and %q overlap; use one subject that covers both", earlier, s)
+			}
+		}
+	}
+	return nil
 }

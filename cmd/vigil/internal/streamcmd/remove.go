@@ -13,6 +13,7 @@ import (
 
 	"vigil/internal/programs/cli"
 	"vigil/internal/units"
+	"vigil/publisher"
 )
 
 // removeFlags are the flags of vigil stream rm.
@@ -45,20 +46,33 @@ func (f *removeFlags) run(cmd *cobra.Command, name string) error {
 	}
 	ctx := cmd.Context()
 	return f.withServer(ctx, func(s server) error {
-		if !f.force {
-			info, err := s.info(ctx, name)
-			if err != nil {
-				return err
-			}
-			if err := confirm(ctx, info, os.Stdin, os.Stderr); err != nil {
-				return err
-			}
+		if err := f.approve(ctx, s, name); err != nil {
+			return err
 		}
 		if err := s.remove(ctx, name); err != nil {
 			return err
 		}
 		return f.printer(cmd).removed(name)
 	})
+}
+
+// approve returns nil if the stream should be removed. It makes a request even with --force: a user who may not receive
+// replies would otherwise remove the stream, and see an error.
+func (f *removeFlags) approve(ctx context.Context, s server, name string) error {
+	info, err := s.info(ctx, name)
+	switch {
+	case f.force && !forbidsReplies(err): // a stream without a leader can be removed, too
+		return ctx.Err()
+	case err != nil:
+		return err
+	}
+	return confirm(ctx, info, os.Stdin, os.Stderr)
+}
+
+// forbidsReplies reports whether the server has refused the subscription for replies.
+func forbidsReplies(err error) bool {
+	refused, ok := errors.AsType[*publisher.PermissionError](err)
+	return ok && refused.Subscription
 }
 
 var errDeclined = errors.New("the stream was not removed")

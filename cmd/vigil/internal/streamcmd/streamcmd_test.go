@@ -49,6 +49,15 @@ func TestSizes(t *testing.T) {
 	}
 }
 
+func TestInvalidSubjects(t *testing.T) {
+	for subjects, want := range map[string]string{" , ": "missing", "a..b": `"a..b"`, ">": "JetStream", "a.* b, a.x": `"a.*" and "a.x"`} {
+		f := addFlags{subjects: subjects}
+		if _, err := f.config("S", false); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %s", subjects, err, want)
+		}
+	}
+}
+
 func named(names ...string) (streams []streamInfo) {
 	for _, name := range names {
 		streams = append(streams, streamInfo{Config: jsapi.StreamSettings{Name: name}})
