@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/publisher"
+	"vigil/subscriber"
 )
 
 func TestStreamsSurviveARestart(t *testing.T) {
@@ -28,6 +32,37 @@ func TestStreamsSurviveARestart(t *testing.T) {
 		b.AwaitReconnect(t)
 		if m, err := js.GetMsg("ORDERS", 1); err != nil || string(m.Data) != "kept" {
 			t.Errorf("stored: %v, %v", m, err)
+		}
+	}
+}
+
+func TestJetStreamInVirtualTime(t *testing.T) {
+	for _, name := range []string{"first", "second"} { // nothing of one bubble may reach the next
+		t.Run(name, func(t *testing.T) { virtualtime.Test(t, storeThroughFaults) })
+	}
+}
+
+// storeThroughFaults stores a message before each fault, and then reads all of them.
+func storeThroughFaults(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(ctx, b.URL(), publisher.Config{Dial: b.Dial}))
+	defer pub.Close()
+	testenv.MustGet[publisher.StreamConfig](t)(pub.EnsureStream(ctx, publisher.StreamConfig{Name: "orders"}))
+	faults := []func(testing.TB){b.Crash, b.Kill, b.Restart, b.LameDuck}
+	for i, fault := range faults {
+		testenv.MustGet[publisher.Stored](t)(pub.Store(ctx, "orders", []byte{byte(i)}))
+		fault(t)
+		b.Restart(t)
+	}
+	sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(ctx, b.URL(), subscriber.Config{Dial: b.Dial}))
+	defer sub.Close()
+	orders := testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("orders", subscriber.Replay(subscriber.FromSequence(1))))
+	messages := orders.Channel()
+	for i := range faults {
+		if m := testenv.Await(t, "a stored message", messages); m.Data[0] != byte(i) {
+			t.Fatalf("message %d has %v", i, m.Data)
 		}
 	}
 }
