@@ -63,13 +63,13 @@ func (c command) wantEnd(t *testing.T, text string) error {
 func startPub(t *testing.T, b *brokertest.Broker, f pubFlags, cfg publisher.Config) (command, chan<- string) {
 	cfg.Name = "pub"
 	cfg.Dial = b.Dial
-	cfg.Confirmed = f.confirmed
+	cfg.Confirmed = f.guarantee.confirmed
 	pub, err := publisher.Connect(t.Context(), b.URL(), cfg)
 	testenv.Must(t, err)
 	t.Cleanup(func() { pub.Close() })
 	input := make(chan string, 1000)
 	return startCommand(t, &f.Flags, func(ctx context.Context) error {
-		out := delivery{pub: pub, timeout: f.timeout, resends: f.confirmed, note: f.PrintNote}
+		out := delivery{pub: pub, timeout: f.timeout, resends: f.guarantee.confirmed, note: f.PrintNote}
 		_, err := f.publish(ctx, out, func(m *publisher.Msg) error {
 			text, open := <-input
 			if !open {
@@ -161,7 +161,7 @@ func TestConfirmedAndDropRepeats(t *testing.T) {
 		b := brokertest.Start(t)
 		var out slowOutput
 		sub := startSub(t, b, subFlags{subscription: subscriptionFlags{dropRepeats: true}, wait: time.Minute}, subscriber.Config{}, &out)
-		pub, input := startPub(t, b, pubFlags{confirmed: true}, publisher.Config{})
+		pub, input := startPub(t, b, pubFlags{guarantee: guaranteeFlags{confirmed: true}}, publisher.Config{})
 		b.Client("pub").BlackHole(t, brokertest.FromBroker)
 		want := send(input, 1, 3)
 		b.Crash(t)
@@ -328,7 +328,7 @@ func TestLastCountOfPub(t *testing.T) {
 	for _, confirmed := range []bool{false, true} {
 		virtualtime.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
-			pub, input := startPub(t, b, pubFlags{confirmed: confirmed, timeout: time.Second}, publisher.Config{})
+			pub, input := startPub(t, b, pubFlags{guarantee: guaranteeFlags{confirmed: confirmed}, timeout: time.Second}, publisher.Config{})
 			send(input, 1, 1)
 			time.Sleep(5 * time.Second)
 			b.Crash(t)

@@ -160,10 +160,12 @@ type pubFlags struct {
 	sourceFlags
 	reply     string
 	timeout   time.Duration
-	confirmed bool
-	jetStream bool
+	guarantee guaranteeFlags
 	quiet     bool
 }
+
+// guaranteeFlags are the flags of vigil pub that protect messages in an outage.
+type guaranteeFlags struct{ confirmed, jetStream bool }
 
 // Pub returns the command vigil pub.
 func Pub() *cobra.Command {
@@ -215,8 +217,8 @@ then limits the time in which messages wait and none is stored.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.reply, "reply", "", "reply `subject` of the messages")
 	flags.Var(cli.Time(&f.timeout, 0), "timeout", "how long to wait for the broker's confirmation, at the end or with a full buffer; 0 is no limit")
-	flags.BoolVar(&f.confirmed, "confirmed", false, "after a lost connection, send unconfirmed messages again")
-	flags.BoolVarP(&f.jetStream, "jetstream", "J", false, "wait until a stream has stored each message; includes --confirmed")
+	flags.BoolVar(&f.guarantee.confirmed, "confirmed", false, "after a lost connection, send unconfirmed messages again")
+	flags.BoolVarP(&f.guarantee.jetStream, "jetstream", "J", false, "wait until a stream has stored each message; includes --confirmed")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report how much was published")
 	return cmd
 }
@@ -228,7 +230,7 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 	if err != nil {
 		return err
 	}
-	if f.reply != "" && f.jetStream {
+	if f.reply != "" && f.guarantee.jetStream {
 		return cli.Usagef("--reply and --jetstream exclude each other: the stream sends its ack to the reply subject")
 	}
 	if f.reply != "" {
@@ -243,11 +245,11 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 	if err != nil {
 		return err
 	}
-	conn.Confirmed = f.confirmed || f.jetStream
+	conn.Confirmed = f.guarantee.confirmed || f.guarantee.jetStream
 	f.Resends = conn.Confirmed
 	var sent publishedCount
 	verb := "published"
-	if f.jetStream {
+	if f.guarantee.jetStream {
 		verb = "stored"
 		sent, err = f.toStream(ctx, fail, conn, next)
 	} else {
@@ -268,7 +270,7 @@ func (f *pubFlags) toBroker(ctx context.Context, conn connect.Connector, next fu
 		return publishedCount{}, err
 	}
 	defer pub.Close()
-	sent, err := f.publish(ctx, delivery{pub: pub, timeout: f.timeout, resends: f.confirmed, note: f.PrintNote}, next)
+	sent, err := f.publish(ctx, delivery{pub: pub, timeout: f.timeout, resends: f.guarantee.confirmed, note: f.PrintNote}, next)
 	if err != nil {
 		err = connect.RefusalOr(ctx, err)
 	}
