@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/broker/brokertest"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
@@ -156,6 +157,33 @@ func TestPubEndsWithItsStream(t *testing.T) {
 		pub.wantStatus(t, 1)
 		pub.stderr.awaitText(t, "vigil stream add")
 	})
+}
+
+// The first message is stored, but its ack is lost with the connection.
+func TestPubStoresOnceAfterAReconnect(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	url := "--server=" + b.URL()
+	run(t, 0, "stream", "add", "S", "--subjects=s", url)
+	sub := start(t, nil, "", "sub", url, "s", "--raw", "--all", "--count=2")
+	stdin, input := io.Pipe()
+	defer input.Close()
+	pub := startWith(t, nil, nil, stdin, "pub", url, "s", "-", "-J", "--connection-name=pub")
+	pub.stderr.awaitText(t, "connected")
+
+	b.Client("pub").BlackHole(t, brokertest.FromBroker)
+	testenv.MustGet[int](t)(io.WriteString(input, "1\n2\n"))
+	sub.stdout.awaitText(t, "1\n")
+	b.Client("pub").Reset(t)
+	b.Client("pub").Heal(t)
+	pub.stderr.awaitText(t, "sending all messages that the stream has not confirmed")
+	input.Close()
+
+	pub.wantStatus(t, 0)
+	sub.wantStatus(t, 0)
+	if got := sub.stdout.String(); got != "1\n2\n" {
+		t.Errorf("printed %q", got)
+	}
 }
 
 func TestDurableContinuesAfterCtrlC(t *testing.T) {

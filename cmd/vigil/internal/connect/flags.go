@@ -36,6 +36,7 @@ type Flags struct {
 	events      eventSelector
 	RepliesOnly bool // the command publishes only replies, and continues if the broker refuses one
 	Resends     bool // the command sends unconfirmed messages again
+	Stores      bool // the command sends each message until a stream has confirmed it
 }
 
 // defaultURL is the server URL if neither flags, environment nor context name one.
@@ -257,7 +258,11 @@ func (f *Flags) printEvent(e subscriber.Event) {
 		return // the command returns it as its error, which is printed then
 	}
 	for _, selected := range f.events.add(e) {
-		f.PrintNote(selected.At, describe(selected, f.Resends))
+		text := describe(selected, f.Resends)
+		if f.Stores && selected.Kind == subscriber.EventResumed { // the deaf window means no loss
+			text = "resumed: " + selected.Server + ": sending all messages that the stream has not confirmed"
+		}
+		f.PrintNote(selected.At, text)
 	}
 }
 

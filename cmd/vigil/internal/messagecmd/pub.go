@@ -247,6 +247,7 @@ func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
 	}
 	conn.Confirmed = f.guarantee.confirmed || f.guarantee.jetStream
 	f.Resends = conn.Confirmed
+	f.Stores = f.guarantee.jetStream
 	var sent publishedCount
 	verb := "published"
 	if f.guarantee.jetStream {
