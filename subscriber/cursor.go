@@ -23,6 +23,7 @@ type cursor struct {
 	start   startPosition
 
 	unacked unackedMsgs // of a durable consumer
+	reclaim reclaim     // of a durable consumer
 	pullCount
 	catchUp catchUp
 
@@ -204,6 +205,7 @@ func (c *cursor) consumerStarted(made *jsapi.Consumer) {
 	c.nextDelivery = made.Delivered.Consumer + 1
 	c.awaited = 0
 	c.received = 0
+	c.reclaim.consumerStarted(made, c.lacksDelivered(made))
 	c.catchUp.redeliveryEnd = 0
 	if c.lacksDelivered(made) {
 		c.catchUp.redeliveryEnd = made.Delivered.Stream
@@ -221,6 +223,7 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 	if c.durable {
 		// No other program has received a message since the last one.
 		isNext := d.ConsumerSeq == c.nextDelivery
+		c.reclaim.countDelivery(reply, d.ConsumerSeq > c.nextDelivery)
 		c.nextDelivery = d.ConsumerSeq + 1
 		isNew := c.unacked.add(d, reply)
 		if !isNew { // a broker that crashed may have lost the ack

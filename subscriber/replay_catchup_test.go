@@ -131,6 +131,103 @@ func TestCatchUpEvents(t *testing.T) {
 	}
 }
 
+func (r *cutReader) expect(t *testing.T, from, to uint64) {
+	t.Helper()
+	for want := from; want <= to; want++ {
+		select {
+		case seq := <-r.got:
+			if seq != want {
+				t.Fatalf("got %d, want %d", seq, want)
+			}
+		case <-within(t).Done():
+			t.Fatalf("%d has not arrived", want)
+		}
+	}
+}
+
+// The server restarts while deliveries are on their way. With an ack_wait of an hour, only naks bring them again.
+func TestDurableReclaimsLostDeliveries(t *testing.T) {
+	testenv.NeedAll(t)
+	keepers(t, func(t *testing.T, keep keeper) {
+		b := startStreaming(t, keep)
+		b.add(t, "S", nil, "a")
+		allowUnacked := func(n int) {
+			b.api(t, "CONSUMER.CREATE.S.d.a", map[string]any{"stream_name": "S", "config": map[string]any{
+				"durable_name": "d", "filter_subject": "a", "ack_policy": "explicit", "ack_wait": time.Hour, "max_ack_pending": n}})
+		}
+		allowUnacked(1)
+		r := newCutReader(t, b.url, new(net.Dialer).DialContext)
+		r.read(t, subscriber.Durable("d"))
+		b.fill(t, "a", 1, 1)
+		r.expect(t, 1, 1)
+		r.door.shut()
+		allowUnacked(5)
+		b.fill(t, "a", 8, 1)
+		testenv.Eventually(t, "five deliveries, or the end of the pull request", func() bool {
+			info := b.api(t, "CONSUMER.INFO.S.d", nil)
+			return info["num_ack_pending"] == 5.0 || info["num_waiting"] == 0.0
+		})
+		b.restart(t)
+		r.conn.Load().Close()
+		r.door.let()
+		r.expect(t, 2, 9)
+		r.events.NextThat(t, "8 late, none missed", func(e subscriber.Event) bool { return e.Late == 8 && e.NoneMissed })
+	})
+}
+
+// dropStaleRequests makes the broker forget the pull requests of closed connections, as a restart does.
+func (p *slowPath) dropStaleRequests(t *testing.T) {
+	time.Sleep(time.Millisecond)
+	p.api(t, "CONSUMER.INFO.S.d", nil)
+}
+
+func TestDurableReclaimsWithinASecond(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		r := newCutReader(t, p.url, p.dial)
+		r.read(t, subscriber.Durable("d"))
+		p.fill(t, "a", 1, 1)
+		time.Sleep(2 * time.Second)
+		r.door.shut()
+		p.fill(t, "a", 3, 1)
+		r.conn.Load().Close()
+		p.dropStaleRequests(t)
+		r.door.let()
+		began := time.Now()
+		r.expect(t, 1, 4)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the messages took %v", took)
+		}
+	})
+}
+
+func TestDurableReclaimsNothingFromAnotherProgram(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		r := newCutReader(t, p.url, p.dial)
+		r.read(t, subscriber.Durable("d"))
+		p.fill(t, "a", 1, 1)
+		r.expect(t, 1, 1)
+		time.Sleep(2 * time.Second)
+		r.door.shut()
+		r.conn.Load().Close()
+		other := newCutReader(t, p.url, p.dial)
+		replaying(t, other.Subscriber, "a", subscriber.Durable("d")) // keeps its message unacked
+		time.Sleep(100 * time.Millisecond)
+		p.fill(t, "a", 1, 1)
+		time.Sleep(100 * time.Millisecond)
+		other.door.shut()
+		other.conn.Load().Close()
+		p.dropStaleRequests(t)
+		r.door.let()
+		r.events.Next(t, subscriber.EventResumed)
+		time.Sleep(100 * time.Millisecond)
+		other.door.let()
+		time.Sleep(3 * time.Second)
+		if n := p.api(t, "CONSUMER.INFO.S.d", nil)["num_redelivered"]; n != 0.0 || len(r.got) > 0 {
+			t.Errorf("%v messages were delivered again, and %d received", n, len(r.got))
+		}
+	})
+}
+
 func TestPlainSubscriptionDoesNotCatchUp(t *testing.T) {
 	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
 		r := newCutReader(t, p.url, p.dial)

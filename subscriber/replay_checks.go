@@ -31,6 +31,25 @@ func (c *streamChecks) newCaller() jsclient.Caller {
 	return c.replay.newCaller(lost, &c.errs, maxRequestTime)
 }
 
+// reclaimLost sends naks for the deliveries that were lost with the last connection. If it fails,
+// the broker repeats them after ack_wait.
+func (c *streamChecks) reclaimLost(ctx context.Context) {
+	r := c.replay
+	select {
+	case <-time.After(reclaimWait):
+	case <-ctx.Done():
+		return
+	}
+	consumer, err := r.source.DurableInfo(ctx, c.newCaller(), r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	naks := r.cursor.reclaim.naks(consumer, r.cursor.lastSeq)
+	r.mu.Unlock()
+	_ = r.api.PublishAll(ackNak, naks...)
+}
+
 // checkCatchUp requests the state of the stream, if the next EventCaughtUp waits for it.
 func (c *streamChecks) checkCatchUp(ctx context.Context) {
 	r := c.replay

@@ -80,6 +80,8 @@ type replayOptions struct {
 // If you leave a loop with break or return, the next loop also gets the current message again. To
 // avoid that for a message that was handled, end the loop by its context. If the broker crashes as
 // well, more messages may be delivered again: nats-server stores acks with a short delay.
+// Deliveries that were lost in a restart of the broker are requested again after half a second,
+// unless another program seems to use the name.
 //
 // Subscriptions with the same name, also in other programs, share the messages. One message is
 // handled at a time, in order. The next one is delivered when the broker has the ack of the

@@ -27,7 +27,11 @@ func (l *readLoop) run(lost <-chan struct{}) error {
 	r.mu.Lock()
 	heartbeat := r.pulls.wanted.Heartbeat
 	progressInterval := r.health.progressInterval()
+	mayReclaim := r.cursor.reclaim.isDue()
 	r.mu.Unlock()
+	if mayReclaim {
+		l.side.start(r.ctx, l.checks.reclaimLost)
+	}
 	check := time.NewTicker(heartbeat / 2) // so a silence is seen within one heartbeat
 	defer check.Stop()
 	var progress <-chan time.Time
