@@ -23,8 +23,8 @@ func TestExamples(t *testing.T) {
 	runGo(t, "build", "-ldflags=-s -w", "-o", dir, "../examples/...")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	start := func(t *testing.T, name, url string) *bufio.Reader {
-		program := exec.CommandContext(ctx, filepath.Join(dir, name))
+	start := func(t *testing.T, name, url string, args ...string) *bufio.Reader {
+		program := exec.CommandContext(ctx, filepath.Join(dir, name), args...)
 		program.Env = append(os.Environ(), "NATS_URL="+url)
 		program.Stderr = t.Output()
 		stdout, err := program.StdoutPipe()
@@ -62,5 +62,20 @@ func TestExamples(t *testing.T) {
 		if total, err := pub.Request(ctx, "books.total", nil); err != nil || string(total.Data) != "0" {
 			t.Errorf("the total is %v, %v", total, err)
 		}
+	})
+	t.Run("orders --stream", func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{KeepTrying: true})
+		testenv.Must(t, err)
+		defer pub.Close()
+		_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
+		testenv.Must(t, err)
+		_, err = pub.Store(ctx, "orders.new", []byte(`{"id": 1, "cents": 250}`))
+		testenv.Must(t, err)
+		start(t, "orders", b.URL(), "--stream")
+		testenv.Eventually(t, "the order from before the start", func() bool {
+			total, err := pub.Request(ctx, "books.total", nil)
+			return err == nil && string(total.Data) == "250"
+		})
 	})
 }

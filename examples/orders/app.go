@@ -1,11 +1,8 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -18,21 +15,12 @@ const (
 	pingsMissed  = 2
 )
 
-// Order is a message on orders.>.
-type Order struct {
-	ID    int `json:"id"`
-	Cents int `json:"cents"`
-}
-
-// App records orders. Its methods may be called concurrently.
+// App records orders with nats.go. It misses those that are published while it has no connection; StreamApp does not.
+// Its methods may be called concurrently.
 type App struct {
+	*ledger
 	nc     *nats.Conn
 	closed chan nats.Status
-
-	mu      sync.Mutex
-	books   map[int]int   // cents, by order ID; guarded by mu
-	bad     int           // number of invalid orders; guarded by mu
-	handled chan struct{} // closed after each message, and then replaced; guarded by mu
 }
 
 // Start connects to url, and records orders until Stop. The options are added to the application's own.
@@ -49,8 +37,8 @@ func Start(url string, more ...nats.Option) (*App, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
-	a := &App{nc: nc, closed: nc.StatusChanged(nats.CLOSED), books: make(map[int]int), handled: make(chan struct{})}
-	_, booked := nc.Subscribe("orders.>", a.book)
+	a := &App{ledger: newLedger(), nc: nc, closed: nc.StatusChanged(nats.CLOSED)}
+	_, booked := nc.Subscribe("orders.>", func(m *nats.Msg) { a.book(m.Data) })
 	_, totals := nc.Subscribe("books.total", a.tell)
 	if err := errors.Join(booked, totals); err != nil {
 		a.Stop()
@@ -65,41 +53,5 @@ func (a *App) Stop() {
 	<-a.closed
 }
 
-// book records an order. If it arrives again, it is still recorded once.
-func (a *App) book(m *nats.Msg) {
-	var o Order
-	err := json.Unmarshal(m.Data, &o)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	close(a.handled)
-	a.handled = make(chan struct{})
-	if err != nil || o.ID <= 0 {
-		a.bad++
-		return
-	}
-	a.books[o.ID] = o.Cents
-}
-
 // tell replies with the total.
 func (a *App) tell(m *nats.Msg) { _ = m.Respond(fmt.Append(nil, a.Total())) } // without a reply, the requester tries again
-
-// Total returns the sum of all orders, in cents.
-func (a *App) Total() (cents int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, c := range a.books {
-		cents += c
-	}
-	return cents
-}
-
-// Booked returns the IDs of the orders, sorted.
-func (a *App) Booked() (ids []int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for id := range a.books {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
-}

@@ -3,7 +3,10 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,14 +29,14 @@ func publish(t *testing.T, b *brokertest.Broker, id int) {
 	}
 }
 
-// awaitBooked waits until the application has booked n orders.
-func awaitBooked(t *testing.T, app *App, n int) {
+// awaitBooked waits until the ledger has n orders.
+func awaitBooked(t *testing.T, l *ledger, n int) {
 	t.Helper()
 	timeout := time.After(patience)
 	for {
-		app.mu.Lock()
-		booked, handled := len(app.books), app.handled
-		app.mu.Unlock()
+		l.mu.Lock()
+		booked, handled := len(l.books), l.handled
+		l.mu.Unlock()
 		if booked >= n {
 			return
 		}
@@ -46,18 +49,18 @@ func awaitBooked(t *testing.T, app *App, n int) {
 }
 
 // brokers runs f with both brokers. The application must behave the same with both.
-func brokers(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
+func brokers(t *testing.T, cfg brokertest.Config, f func(t *testing.T, b *brokertest.Broker)) {
 	t.Parallel()
-	t.Run("vigil", func(t *testing.T) { t.Parallel(); f(t, brokertest.Start(t)) })
-	t.Run("nats-server", func(t *testing.T) { t.Parallel(); f(t, natstest.Start(t)) })
+	t.Run("vigil", func(t *testing.T) { t.Parallel(); f(t, brokertest.Start(t, cfg)) })
+	t.Run("nats-server", func(t *testing.T) { t.Parallel(); f(t, natstest.Start(t, natstest.Config{Config: cfg})) })
 }
 
 func TestOrdersSurviveABrokerCrash(t *testing.T) {
-	brokers(t, func(t *testing.T, b *brokertest.Broker) {
+	brokers(t, brokertest.Config{}, func(t *testing.T, b *brokertest.Broker) {
 		app := startApp(t, b.URL())
 		b.AwaitSubscribers(t, "orders.>", 1)
 		publish(t, b, 1)
-		awaitBooked(t, app, 1)
+		awaitBooked(t, app.ledger, 1)
 
 		b.Crash(t)               // no FIN, no RST
 		b.AwaitStale(t)          // the application has noticed by itself
@@ -66,7 +69,7 @@ func TestOrdersSurviveABrokerCrash(t *testing.T) {
 		t.Log(r.Noticed, r.Back)
 
 		publish(t, b, 2)
-		awaitBooked(t, app, 2)
+		awaitBooked(t, app.ledger, 2)
 		b.AssertDelivered(t, "orders.>", app.Booked())
 	})
 }
@@ -99,7 +102,7 @@ func TestHalfAnOrder(t *testing.T) {
 	publish(t, b, 1)
 	b.AwaitReconnect(t)
 	publish(t, b, 2)
-	awaitBooked(t, app, 1)
+	awaitBooked(t, app.ledger, 1)
 	if missed := b.Missed("orders.>"); len(missed) != 1 || missed[0] != 1 {
 		t.Errorf("missed are %v, want the order that was cut", missed)
 	}
@@ -118,11 +121,11 @@ func TestOneApplicationOfTwoIsCutOff(t *testing.T) {
 	b.Client("orders-2").BlackHole(t, brokertest.Both)
 	publish(t, b, 1)
 	b.AwaitStale(t, brokertest.By("orders-2"))
-	awaitBooked(t, one, 1)
+	awaitBooked(t, one.ledger, 1)
 	b.Client("orders-2").Heal(t)
 	b.AwaitReconnect(t, brokertest.By("orders-2"))
 	publish(t, b, 2)
-	awaitBooked(t, two, 1)
+	awaitBooked(t, two.ledger, 1)
 	if got := two.Booked(); len(got) != 1 || got[0] != 2 {
 		t.Errorf("the second booked %v", got)
 	}
@@ -134,7 +137,7 @@ func TestTotalOnABadNetwork(t *testing.T) {
 	app := startApp(t, b.URL())
 	b.AwaitSubscribers(t, "books.total", 1)
 	publish(t, b, 1)
-	awaitBooked(t, app, 1) // nats.go books and answers in two goroutines
+	awaitBooked(t, app.ledger, 1) // nats.go books and answers in two goroutines
 	b.Latency(t, 20*time.Millisecond)
 	b.Bandwidth(t, 20_000)
 	pub, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{})
@@ -146,4 +149,43 @@ func TestTotalOnABadNetwork(t *testing.T) {
 	if err != nil || string(answer.Data) != "100" {
 		t.Errorf("the total is %v, %v", answer, err)
 	}
+}
+
+// With a stream, the application books each order, even if it was cut off and the broker has crashed since.
+func TestStreamMissesNoOrder(t *testing.T) {
+	brokers(t, brokertest.Config{JetStream: true}, func(t *testing.T, b *brokertest.Broker) {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		app, err := StartWithStream(ctx, b.URL())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer app.Stop()
+		shop, err := publisher.Connect(ctx, b.URL(), publisher.Config{KeepTrying: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer shop.Close()
+		store := func(id int) {
+			t.Helper()
+			if _, err := shop.Store(ctx, "orders.new", fmt.Appendf(nil, `{"id": %d, "cents": 100}`, id)); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		store(1)
+		awaitBooked(t, app.ledger, 1)
+		b.Client("orders").BlackHole(t, brokertest.Both)
+		store(2) // App would miss this order
+		b.Crash(t)
+		b.AwaitStale(t)
+		b.Restart(t)
+		b.Client("orders").Heal(t)
+		store(3)
+
+		awaitBooked(t, app.ledger, 3)
+		if ids := app.Booked(); !slices.Equal(ids, []int{1, 2, 3}) {
+			t.Errorf("the application has booked %v", ids)
+		}
+	})
 }
