@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"vigil/integration/internal/rig"
+	"vigil/internal/lab"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {
 	if args := os.Getenv(billEnv); args != "" {
 		os.Exit(bill(args))
 	}
+	testenv.Play(map[string]func([]string) error{lab.NATSServer: runNATSServer})
 	rig.Main(m)
 }

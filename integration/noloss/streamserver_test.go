@@ -1,0 +1,104 @@
+//go:build slow
+
+package noloss_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"vigil/integration/internal/commands"
+	"vigil/integration/internal/rig"
+	"vigil/internal/lab"
+	"vigil/internal/lab/fault"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
+)
+
+// streamServer is vigil broker or nats-server with JetStream, on a host of its own. Both read the same configuration file.
+type streamServer struct {
+	site        *fault.Site
+	command     fault.Command
+	process     *fault.Process
+	clientFlags []string
+}
+
+// newStreamServer starts a server with a name of the lab, such as "vigil-tls".
+func newStreamServer(t *testing.T, name string) *streamServer {
+	rig.NeedPackets(t)
+	dir := t.TempDir()
+	save := func(name string, content []byte) string {
+		path := filepath.Join(dir, name)
+		testenv.Must(t, os.WriteFile(path, content, 0o600))
+		return path
+	}
+	site := testenv.MustGet[*fault.Site](t)(fault.NewSite(fault.PacketsDropped))
+	t.Cleanup(func() { testenv.Must(t, site.Close()) })
+
+	s := &streamServer{site: site, clientFlags: []string{"--server", "nats://" + site.Addr()}}
+	config := fmt.Appendf(nil, "listen: %q\njetstream { store_dir: %q }\n", site.Addr(), filepath.Join(dir, "data"))
+	name, hasTLS := lab.Plain(name)
+	if hasTLS {
+		ca, cert, key := issueCertificate(t, site.Addr())
+		config = fmt.Appendf(config, "tls { cert_file: %q, key_file: %q, timeout: %v }\n",
+			save("cert.pem", cert), save("key.pem", key), testenv.Patience.Seconds())
+		s.clientFlags = []string{"--server", "tls://" + site.Addr(), "--tlsca", save("ca.pem", ca)}
+	}
+	file := save("server.conf", config)
+	s.command = fault.Command{Args: []string{lab.NATSServer, file}}
+	if name == lab.Vigil {
+		s.command = fault.Command{Path: commands.Path(t, "vigil"), Args: []string{"broker", "-c", file}}
+	}
+	s.start(t)
+	return s
+}
+
+// issueCertificate returns the PEM files for a server at addr.
+func issueCertificate(t *testing.T, addr string) (ca, cert, key []byte) {
+	host, _, err := net.SplitHostPort(addr)
+	testenv.Must(t, err)
+	authority, err := pki.NewCA()
+	testenv.Must(t, err)
+	issued, err := authority.Issue(host)
+	testenv.Must(t, err)
+	cert, key, err = pki.PEM(issued)
+	testenv.Must(t, err)
+	return pki.CertificatePEM(authority.Cert.Raw), cert, key
+}
+
+func (s *streamServer) start(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	s.process = testenv.MustGet[*fault.Process](t)(s.site.Start(ctx, s.command))
+}
+
+// vigil starts a command as a client of this server. Spaces separate the arguments.
+func (s *streamServer) vigil(t *testing.T, stdin io.Reader, args string) *rig.Program {
+	t.Helper()
+	return rig.StartProgram(t, stdin, "vigil", append(strings.Fields(args), s.clientFlags...)...)
+}
+
+// runNATSServer runs nats-server with the configuration file args[0], until the process is killed.
+func runNATSServer(args []string) error {
+	fault.ExitWithParent()
+	options, err := server.ProcessConfigFile(args[0])
+	if err != nil {
+		return err
+	}
+	s, err := natsserver.Run(options)
+	if err != nil {
+		return err
+	}
+	fmt.Println(s.ClientURL())
+	s.WaitForShutdown()
+	return nil
+}
