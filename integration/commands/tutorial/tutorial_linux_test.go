@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 // reader follows the tutorial.
 type reader struct {
 	t                *testing.T
-	page             *page
+	page, readme     *page
 	broker, sub, pub *terminal // terminals 1, 2 and 3
 }
 
@@ -39,15 +39,18 @@ func TestTutorial(t *testing.T) {
 	r := &reader{
 		t:      t,
 		page:   readPage(t, "docs/tutorial.md"),
+		readme: readPage(t, "README.md"),
 		broker: openTerminal(t, "terminal 1", env),
 		sub:    openTerminal(t, "terminal 2", env),
 		pub:    openTerminal(t, "terminal 3", env),
 	}
 	r.broker.run(r.page.next("sh")[0])
+	r.readme.next("sh") // other tests run the commands of its first block
 	r.killTheBroker()
 	r.freezeTheSubscriber()
 	r.crashWithoutFIN()
-	r.crashWithoutLoss()
+	r.crashWithConfirmed()
+	r.crashWithStream()
 	r.runAsTest()
 	if len(r.page.blocks) > 0 {
 		t.Errorf("the test has not tried: %q", r.page.blocks)
@@ -98,39 +101,70 @@ func (r *reader) freezeTheSubscriber() {
 	r.broker.interrupt()
 }
 
-func (r *reader) crashWithoutFIN() {
-	commands := r.page.next("sh")
-	output := r.page.next("text")
-	readme := readPage(r.t, "README.md")
-	readme.next("sh")
-	if !slices.Equal(readme.next("sh"), commands) || !slices.Equal(readme.next("text"), output) {
-		r.t.Error("the README's crash differs from the tutorial's")
+// nextOfBoth returns the tutorial's next block, which must also be the README's.
+func (r *reader) nextOfBoth(language string) []string {
+	r.t.Helper()
+	block := r.page.next(language)
+	if other := r.readme.next(language); !slices.Equal(other, block) {
+		r.t.Errorf("the README has %q, and the tutorial %q", other, block)
 	}
-	r.start(commands)
-	r.crashByHand(output)
+	return block
+}
+
+func (r *reader) crashWithoutFIN() {
+	r.start(r.nextOfBoth("sh"))
+	r.crashByHand(r.nextOfBoth("text"))
 	r.pub.await("unconfirmed")
 	r.pub.interrupt()
 	r.sub.interrupt()
 }
 
-var order = regexp.MustCompile(`\[orders\.new\] order (\d+)\n`)
-
-func (r *reader) crashWithoutLoss() {
+func (r *reader) crashWithConfirmed() {
 	from := r.sub.position
 	r.start(r.page.next("sh"))
 	r.crashByHand(r.page.next("text"))
 	r.sub.await("[orders.new] order 5", "[orders.new] order 6")
-	for i, found := range order.FindAllStringSubmatch(r.sub.text()[from:], -1) {
-		if found[1] != strconv.Itoa(i+1) {
-			r.t.Fatalf("order %s has arrived in the place of %d", found[1], i+1)
-		}
+	r.checkOrders(from)
+	r.pub.interrupt()
+	r.sub.interrupt()
+}
+
+func (r *reader) crashWithStream() {
+	from := r.sub.position
+	commands := r.nextOfBoth("sh")
+	output := r.nextOfBoth("text")
+	r.sub.run(commands[0])
+	r.start(commands[1:])
+	r.crashByHand(output[:3])
+	resumed := r.sub.position
+	for _, line := range output[3:] { // their order depends on which client returns first
+		r.sub.position = resumed
+		r.sub.await(line)
 	}
+
+	r.sub.interrupt()
+	r.sub.run("sleep 2") // the length of the subscriber's absence
+	r.start(r.page.next("sh"))
+	r.sub.await(output[0], output[0], output[0])
+	r.checkOrders(from)
 	r.pub.interrupt()
 	r.sub.interrupt()
 	r.broker.interrupt()
 }
 
-// crashByHand presses Enter twice. output has an order, the lines lost and resumed, and another order.
+var order = regexp.MustCompile(`\[orders\.new\] order (\d+)\n`)
+
+// checkOrders checks that terminal 2 shows each order once and in order, after this position.
+func (r *reader) checkOrders(from int) {
+	r.t.Helper()
+	for i, found := range order.FindAllStringSubmatch(r.sub.text()[from:], -1) {
+		if found[1] != strconv.Itoa(i+1) {
+			r.t.Fatalf("order %s has arrived in the place of %d", found[1], i+1)
+		}
+	}
+}
+
+// crashByHand presses Enter twice. output has an order, the line lost, and the lines after the restart.
 func (r *reader) crashByHand(output []string) {
 	r.sub.await(output[0], output[0], output[0])
 	r.broker.press(enter)
