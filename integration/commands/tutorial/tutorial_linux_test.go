@@ -19,8 +19,8 @@ import (
 
 func TestMain(m *testing.M) {
 	// The namespace has no network, so the modules for the tutorial's commands must be downloaded before.
-	if out, err := exec.Command("go", "list", "-deps", "-test", "vigil/cmd/vigil", "vigil/broker/brokertest", "vigil/publisher", "vigil/subscriber").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "go list: %v\n%s", err, out)
+	if out, err := exec.Command("go", "mod", "download").CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "go mod download: %v\n%s", err, out)
 		os.Exit(1)
 	}
 	os.Exit(fault.RunIsolated(m.Run))
@@ -183,6 +183,9 @@ func (r *reader) runAsTest() {
 	var output string
 	for _, command := range r.page.next("sh") {
 		output = r.broker.run(strings.ReplaceAll(command, "PATH/TO/CLONE", "'"+clone+"'"))
+		if status := r.broker.run("echo status $?"); !strings.Contains(status, "status 0") {
+			r.t.Fatalf("%s has failed", command)
+		}
 	}
 	for _, line := range r.page.next("text") {
 		if !like(line).MatchString(output) {
