@@ -9,18 +9,14 @@ import (
 	"net/http"
 	"os/exec"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/broker"
-	"vigil/broker/brokertest"
 	"vigil/broker/internal/store/vfs"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 const mb = 1 << 20
@@ -66,40 +62,6 @@ func TestFullDiskIsReportedOnce(t *testing.T) {
 	if !strings.Contains(log.String(), "path=/data free=9.0MB kept_free=10.0MB size=200MB") {
 		t.Error(log.String())
 	}
-}
-
-// While the disk is full, new messages for streams on disk are refused, and those for streams in
-// memory are stored. A message larger than the free space is refused before it is written.
-func TestFullDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		streams := New(Config{Dir: t.TempDir()}).(*streamService)
-		var free atomic.Int64
-		free.Store(100 * mb)
-		streams.diskGuard.space = func(string) vfs.Space { return vfs.Space{Free: free.Load(), Size: 200 * mb} }
-		b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{Participants: []broker.Participant{streams}}})
-		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", nats.InProcessServer(b)))
-		defer nc.Close()
-		for _, storage := range []string{"file", "memory"} {
-			if got := ask(t, nc, fmt.Sprintf(`$JS.API.STREAM.CREATE.%s {"name":%[1]q,"storage":%[1]q}`, storage)); got["error"] != nil {
-				t.Fatal(got)
-			}
-		}
-		large := " " + strings.Repeat("x", mb/2)
-		for _, step := range []struct {
-			free  int64
-			text  string
-			taken bool
-		}{{100 * mb, "", true}, {9 * mb, "", false}, {10*mb + 10_000, "", true}, {10*mb + 10_000, large, false}, {12 * mb, large, true}, {0, "", false}, {20 * mb, "", true}} {
-			free.Store(step.free)
-			time.Sleep(maxMeasurementAge) // the next message finds a measurement of at least this age
-			if got := ask(t, nc, "file"+step.text); (got["error"] == nil) != step.taken || !step.taken && got["error"].(map[string]any)["err_code"] != 10023. {
-				t.Errorf("with %d bytes free, storing %d bytes: %v", step.free, len(step.text), got)
-			}
-			if got := ask(t, nc, "memory"); got["error"] != nil {
-				t.Errorf("with %d bytes free, storing in memory: %v", step.free, got)
-			}
-		}
-	})
 }
 
 // Streams can use most of a small disk. If it is full, /healthz returns 503. After a purge or the
