@@ -67,7 +67,7 @@ type Config struct {
 	// there is a receiver. Later messages to the same subject wait for them. If you close the Publisher before a
 	// message was received or reported, Close counts it in its *UnsentError.
 	//
-	// A stream answers when it has stored a message. Once a stream has answered, the client waits for its answer to
+	// A stream answers when it has stored a message. Once a stream has answered, also to Store or EnsureStream, the client waits for its answer to
 	// each message on its subjects; a confirmation by the broker is not enough. So with Confirmed no message is lost
 	// if the broker fails before the stream has stored it. After a reconnect, the messages that the stream has not answered
 	// are sent first, and in order. Only a message that the stream refuses or ignores while the connection works, for

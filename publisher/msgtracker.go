@@ -91,7 +91,7 @@ type retryQueue struct {
 	maxSendNumber int64       // the highest sendNumber of the messages that failed
 	nextTrial     time.Time
 	wait          time.Duration // from the last failed trial to nextTrial
-	isReported    bool          // an EventNoReceiver has reported the subject
+	isReported    bool          // an EventNoReceiver has reported the subject, with the present reason
 }
 
 const (
@@ -158,6 +158,7 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 		return
 	}
 	delete(t.sent, m.number)
+	hasNewReason := m.err != nil && m.err.Error() != why.Error()
 	m.err = why
 	if !t.resends || isPermanent(why) {
 		if q := t.retries[m.subject]; q != nil && q.trial == m {
@@ -175,6 +176,7 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 	if q.trial == m {
 		q.trial, q.wait = nil, min(2*q.wait, maxRetryWait)
 		q.nextTrial = now.Add(q.wait)
+		q.isReported = q.isReported && !hasNewReason
 	}
 	if q.sendsAll { // the subject had a receiver and has lost it: begin with short waits again
 		q.sendsAll, q.wait, q.nextTrial = false, minRetryWait, now.Add(minRetryWait)
@@ -215,7 +217,7 @@ func (t *msgTracker) streamAnswered(number uint64, a *jsapi.Stored, now time.Tim
 	m := t.sent[number]
 	if m == nil {
 		if subj, ok := t.sample.byNumber[number]; ok {
-			return t.addSubject(a.Stream, subj, now)
+			return t.recordStream(a.Stream, subj, now)
 		}
 		return ""
 	}
@@ -225,20 +227,26 @@ func (t *msgTracker) streamAnswered(number uint64, a *jsapi.Stored, now time.Tim
 		return ""
 	}
 	t.markReceived(m)
-	return t.addSubject(a.Stream, m.subject, now)
+	return t.recordStream(a.Stream, m.subject, now)
 }
 
-// addSubject records that a stream holds a subject. ask is as for streamAnswered.
-func (t *msgTracker) addSubject(stream, subj string, now time.Time) (ask string) {
+// recordStream is called when a stream has answered for a subject. ask is as for streamAnswered.
+func (t *msgTracker) recordStream(stream, subj string, now time.Time) (ask string) {
 	if t.streamOf(subj) != "" {
 		return ""
 	}
 	// Add this subject now, even if the request for the stream's subjects fails. Otherwise the next messages would
 	// count as received before the stream has stored them.
-	if known := t.streams[stream]; len(known) < maxKnownSubjects {
+	t.addSubject(stream, subj)
+	return t.askSubjects(stream, now)
+}
+
+// addSubject records that a stream holds a subject, which may have wildcards.
+func (t *msgTracker) addSubject(stream, subj string) {
+	known := t.streams[stream]
+	if len(known) < maxKnownSubjects && !slices.Contains(known, subj) {
 		t.streams[stream] = append(known, subj)
 	}
-	return t.askSubjects(stream, now)
 }
 
 // askSubjects returns name if the subjects of this stream should be requested now. If they were requested a short time

@@ -252,11 +252,11 @@ func (p *Publisher) Drain(ctx context.Context) error {
 		return p.subscriber.Drain(ctx)
 	}
 	err := p.client.Settle(ctx) // waits until the broker has received everything
-	if err == nil {
-		err = p.client.Refused() // messages that the broker did not allow
-	}
 	if p.receiverCheck != nil && err == nil {
 		err = p.receiverCheck.finish(ctx)
+	}
+	if err == nil {
+		err = p.client.Refused() // messages that the broker did not allow
 	}
 	p.client.SendLast(ctx) // other goroutines may have published meanwhile
 	closeErr := p.close(ctx)

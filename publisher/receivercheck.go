@@ -1,12 +1,12 @@
 package publisher
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -69,7 +69,7 @@ func newReceiverCheck(p *Publisher) *receiverCheck {
 	return c
 }
 
-// pendingResult lets PublishSync wait until a message was received. It is nil without Config.NeedReceiver.
+// pendingResult lets PublishSync wait until a message was received. It is nil without Config.NeedReceiver, and for Publish.
 type pendingResult struct {
 	subject string
 	outcome chan error // gets one result; has a buffer for it, so that the sender never waits
@@ -91,13 +91,34 @@ func (r *pendingResult) await(ctx context.Context) error {
 	}
 }
 
+// newTrackedMsg copies its arguments. If subject itself were kept, every caller of Publish would have to allocate it on the
+// heap, even without NeedReceiver.
+func newTrackedMsg(subject string, header, data []byte) *trackedMsg {
+	both, n := slices.Concat(header, data), len(header)
+	return &trackedMsg{subject: strings.Clone(subject), header: both[:n:n], data: both[n:], done: func(error) {}}
+}
+
+// addSubjects records that a stream holds these subjects, so that even the first message waits for its answer. c may be nil.
+func (c *receiverCheck) addSubjects(stream string, subjects ...string) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range subjects {
+		c.tracker.addSubject(stream, strings.Clone(s))
+	}
+}
+
 // publish sends a message and keeps a copy in the tracker. If the tracker is full, it waits for space until ctx ends.
 func (c *receiverCheck) publish(ctx context.Context, subject string, header, data []byte, receipt *client.Receipt) (*pendingResult, error) {
-	// Keep only a copy. If subject itself were kept, every caller of Publish would have to allocate it on the heap,
-	// even without NeedReceiver.
-	subj := strings.Clone(subject)
-	result := &pendingResult{subj, make(chan error, 1)}
-	m := &trackedMsg{subject: subj, header: bytes.Clone(header), data: bytes.Clone(data), receipt: receipt, done: func(err error) { result.outcome <- err }}
+	m := newTrackedMsg(subject, header, data)
+	var result *pendingResult
+	if receipt != nil {
+		outcome := make(chan error, 1)
+		m.receipt, m.done = receipt, func(err error) { outcome <- err }
+		result = &pendingResult{m.subject, outcome}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if mayBeOnStored := c.storedBytes > 0; c.isFinishing && !mayBeOnStored { // OnStored may publish until the end
@@ -225,6 +246,14 @@ func (c *receiverCheck) awaitChange(ctx context.Context) error {
 	}
 }
 
+// broadcast wakes the goroutines in awaitChange. The caller holds mu.
+func (c *receiverCheck) broadcast() {
+	if c.changed != nil {
+		close(c.changed)
+		c.changed = nil
+	}
+}
+
 // finish refuses further messages, and waits until the result of every message is known, and OnStored has returned.
 func (c *receiverCheck) finish(ctx context.Context) error {
 	c.p.client.SendInTime(ctx)
@@ -307,7 +336,9 @@ func (c *receiverCheck) callOnStored() {
 			c.storedBytes -= next.tracked.size()
 			c.mu.Unlock()
 		}
-		c.wakeUp() // storedBytes is lower: run wakes the goroutines in awaitChange
+		c.mu.Lock()
+		c.broadcast()
+		c.mu.Unlock()
 	}
 }
 
@@ -416,10 +447,7 @@ func (c *receiverCheck) awaitBarrier(ctx context.Context) {
 func (c *receiverCheck) prepareSleep(now, lastEvent time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.changed != nil {
-		close(c.changed)
-		c.changed = nil
-	}
+	c.broadcast()
 	d := time.Hour
 	if at := c.tracker.nextDeadline(); !at.IsZero() {
 		d = at.Sub(now)

@@ -79,6 +79,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		switch {
 		case err == nil:
 			p.hasStored.Store(true)
+			p.receiverCheck.addSubjects(s.Stream, m.Subject)
 			if call.wasAway {
 				p.client.JetStreamBack()
 			}

@@ -32,6 +32,7 @@ func (p *Publisher) EnsureStream(ctx context.Context, cfg StreamConfig) (StreamC
 	if err != nil {
 		return StreamConfig{}, clienterr.Doing("publisher", "add stream "+cfg.Name, jsapi.WithRemedy(err))
 	}
+	p.receiverCheck.addSubjects(cfg.Name, settings.Subjects...)
 	if differences := cfg.differences(settings); differences != "" {
 		err = fmt.Errorf("publisher: add stream %s: %w: %s", cfg.Name, ErrStreamDiffers, differences)
 	}

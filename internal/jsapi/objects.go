@@ -270,12 +270,6 @@ func Is(err error, codes ...int) bool {
 	return ok && slices.Contains(codes, e.ErrCode)
 }
 
-// ParseStored parses a response to a published message. ok is false if it is not from a stream.
-func ParseStored(answer []byte) (s Stored, ok bool) {
-	ok = len(answer) > 0 && answer[0] == '{' && json.Unmarshal(answer, &s) == nil && s.Stream != ""
-	return s, ok
-}
-
 // Decode parses a response into v. If the response is an error, it returns an *Error.
 func Decode(answer []byte, v any) error {
 	var failed struct {
