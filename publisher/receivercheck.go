@@ -51,10 +51,12 @@ type storedMsg struct {
 }
 
 const (
-	// If manySent messages or more have no result yet, run waits for barrierPause after each PONG. So more messages
-	// are sent before the next PING, and its PONG confirms them all.
-	barrierPause = 5 * time.Millisecond
-	manySent     = 64
+	// If manySent messages or more have no result yet, run waits for barrierPause after each round. So more messages
+	// are sent before the next PING, and its PONG confirms them all. A round visits each of these messages, so the pause
+	// grows with their number.
+	barrierPause    = 5 * time.Millisecond
+	pausePerMessage = 2 * time.Microsecond
+	manySent        = 64
 
 	eventInterval = 200 * time.Millisecond // between two EventNoReceivers
 )
@@ -315,6 +317,7 @@ func (c *receiverCheck) handleStored(number uint64, a *jsapi.Stored) {
 	if name := c.tracker.streamAnswered(number, a, time.Now()); name != "" {
 		c.requestSubjects(name)
 	}
+	c.broadcast() // run may be in its pause
 	c.wakeUp()
 }
 
@@ -390,6 +393,7 @@ func (c *receiverCheck) run() {
 			lastEvent = now
 		}
 		timer.Reset(c.prepareSleep(now, lastEvent))
+		time.Sleep(c.pause())
 	}
 }
 
@@ -432,14 +436,19 @@ func (c *receiverCheck) awaitBarrier(ctx context.Context) {
 	c.mu.Lock()
 	if err == nil {
 		c.tracker.barrierDone(barrier, time.Now())
-		if len(c.tracker.sent) >= manySent {
-			c.mu.Unlock()
-			time.Sleep(barrierPause)
-			c.mu.Lock()
-		}
 	} else if _, lost := errors.AsType[*InterruptedError](err); lost {
 		c.wakeUp() // try again on the next connection
 	}
+}
+
+// pause returns how long run rests after a round.
+func (c *receiverCheck) pause() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.tracker.sent) < manySent {
+		return 0
+	}
+	return max(barrierPause, time.Duration(len(c.tracker.sent))*pausePerMessage)
 }
 
 // prepareSleep is called before run waits for the next event. It wakes the goroutines in awaitChange, because run may
