@@ -88,6 +88,7 @@ func TestSubStartsInAStream(t *testing.T) {
 		for _, c := range []struct{ args, want string }{
 			{"orders.> --all --count 5000", numberedLines(1, 5000)},
 			{"orders.> --since 1h --count 1", "1\n"},
+			{"orders.> --since 7d --count 1", "1\n"},
 			{"--stream ORDERS --start-sequence 7 --count 2", "7\n8\n"},
 			{"orders.> --new --wait 50ms", ""},
 			{"orders.> --durable d --all --count 300", numberedLines(1, 300)},

@@ -3,8 +3,10 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -51,12 +53,19 @@ var unitNames = map[string]string{
 	"m": "m", "min": "m", "mins": "m", "minute": "m", "minutes": "m", "h": "h", "hour": "h", "hours": "h",
 }
 
+// hoursIn has the units that time.ParseDuration lacks.
+var hoursIn = map[string]float64{
+	"d": 24, "day": 24, "days": 24,
+	"w": 7 * 24, "week": 7 * 24, "weeks": 7 * 24,
+	"y": 365 * 24, "year": 365 * 24, "years": 365 * 24,
+}
+
 // smallerUnit has the unit for a last number without a unit, by the unit before it: 1m30 is 1m30s, and
 // 1h30 is 1h30m.
 var smallerUnit = map[string]string{"h": "m", "m": "s"}
 
 // ParseTime parses a duration. It accepts everything that time.ParseDuration does, and also "5 s",
-// "1m30", "1,5s", and a bare number of seconds. It rejects 1,500s, because the comma could be a
+// "1m30", "1,5s", "7d", "2w", "1y", and a bare number of seconds. It rejects 1,500s, because the comma could be a
 // decimal or a thousands separator.
 func ParseTime(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
@@ -71,7 +80,7 @@ func ParseTime(text string) (time.Duration, error) {
 	for lastUnit := ""; rest != ""; { // each round removes one number and its unit from rest
 		number := leading(rest, "0123456789.,")
 		rest = strings.TrimLeft(rest[len(number):], " ")
-		unit := leading(rest, "nuµμmsechortdi") // the letters of all units in unitNames
+		unit := strings.TrimSuffix(rest, strings.TrimLeftFunc(rest, unicode.IsLetter))
 		rest = strings.TrimLeft(rest[len(unit):], " ")
 		whole, fraction, comma := strings.Cut(number, ",")
 		malformed := whole == "" || fraction == "" || strings.ContainsAny(fraction, ".,") // ",5", "1," or "1,5.2"
@@ -79,6 +88,8 @@ func ParseTime(text string) (time.Duration, error) {
 		switch {
 		case number == "", comma && (malformed || ambiguous):
 			return 0, errTime
+		case hoursIn[strings.ToLower(unit)] > 0:
+			unit = strings.ToLower(unit)
 		case unit != "":
 			unit = unitNames[unit]
 		case lastUnit == "": // a bare number
@@ -90,13 +101,22 @@ func ParseTime(text string) (time.Duration, error) {
 		if unit == "" {
 			return 0, errTime
 		}
-		normalized.WriteString(strings.Replace(number, ",", ".", 1) + unit)
+		normalized.WriteString(inGoUnit(strings.Replace(number, ",", ".", 1), unit))
 	}
 	d, err := time.ParseDuration(normalized.String())
 	if err != nil {
 		return 0, errTime
 	}
 	return d, nil
+}
+
+// inGoUnit joins a number and its unit for time.ParseDuration, which also finds an invalid number or an overflow.
+func inGoUnit(number, unit string) string {
+	n, err := strconv.ParseFloat(number, 64)
+	if err != nil || hoursIn[unit] == 0 {
+		return number + unit
+	}
+	return fmt.Sprintf("%.9fh", n*hoursIn[unit])
 }
 
 // leading returns the beginning of text that consists only of these characters.

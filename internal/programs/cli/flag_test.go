@@ -12,6 +12,7 @@ func TestParseTime(t *testing.T) {
 		"5s": 5 * time.Second, "5 s": 5 * time.Second, "5": 5 * time.Second, " 0.5 ": 500 * time.Millisecond, "0": 0, "-1s": -time.Second, "- 1 s": -1,
 		"1m30": 90 * time.Second, "1m30s": 90 * time.Second, "1 min 30 sec": 90 * time.Second, "1h30": 90 * time.Minute, "2 hours": 2 * time.Hour,
 		"1,5s": 1500 * time.Millisecond, "0,25": 250 * time.Millisecond, "500 ms": 500 * time.Millisecond, "-5": -5 * time.Second,
+		"7d": 168 * time.Hour, "0.1 Days": 144 * time.Minute, "1w1d1h30": 11610 * time.Minute, "1d12": -1, "1.2.3d": -1, "300y": -1, "1M": -1,
 		"": -1, "abc": -1, "5 apples": -1, "1,500s": -1, "1,5,5s": -1, ",5s": -1, "1.2.3s": -1, "s": -1, "5ms5": -1, "5 5": -1, "1s500": -1, "99999999999h": -1, "5s,": -1,
 	} {
 		got, err := ParseTime(text)

@@ -5,7 +5,6 @@ package streamcmd
 import (
 	"errors"
 	"fmt"
-	"math"
 	"math/big"
 	"regexp"
 	"strings"
@@ -60,49 +59,24 @@ var (
 	errSize = errors.New("want a size such as 4096, 500MB or 1.5GB")
 )
 
-// quantity matches a number, its unit, and the rest. A comma before three digits could separate thousands, and is not accepted.
-var quantity = regexp.MustCompile(`^(\d+(?:\.\d+|,\d\d?)?) *([a-zA-Z]*) *(.*)$`)
+// quantity matches a number and its unit. A comma before three digits could separate thousands, and is not accepted.
+var quantity = regexp.MustCompile(`^(\d+(?:\.\d+|,\d\d?)?) *([a-zA-Z]*)$`)
 
 const day = 24 * time.Hour
 
-// longUnits has the units that cli.ParseTime lacks.
-var longUnits = map[string]time.Duration{
-	"d": day, "day": day, "days": day,
-	"w": 7 * day, "week": 7 * day, "weeks": 7 * day,
-	"y": 365 * day, "year": 365 * day, "years": 365 * day,
-}
-
-// parseAge parses a duration that may begin with years, weeks and days, such as 1d12h.
+// parseAge parses a duration that is not negative.
 func parseAge(text string) (time.Duration, error) {
-	parts := quantity.FindStringSubmatch(text)
-	if parts == nil {
+	d, err := cli.ParseTime(text)
+	if err != nil || d < 0 {
 		return 0, errAge
 	}
-	number, unit, rest := parts[1], longUnits[strings.ToLower(parts[2])], parts[3]
-	if unit == 0 {
-		d, err := cli.ParseTime(text)
-		if err != nil {
-			return 0, errAge
-		}
-		return d, nil
-	}
-	var short time.Duration
-	var err error
-	if rest != "" {
-		short, err = parseAge(rest)
-	}
-	long, fits := multiply(number, int64(unit))
-	lacksUnit := rest != "" && strings.Trim(rest, "0123456789.,") == "" // the 12 in 1d12 is hardly meant as seconds
-	if err != nil || lacksUnit || !fits || int64(short) > math.MaxInt64-long {
-		return 0, errAge
-	}
-	return time.Duration(long) + short, nil
+	return d, nil
 }
 
 // parseSize parses a number of bytes. As in the broker's configuration, K is 1000, and KB and KiB are 1024.
 func parseSize(text string) (int64, error) {
 	parts := quantity.FindStringSubmatch(text)
-	if parts == nil || parts[3] != "" {
+	if parts == nil {
 		return 0, errSize
 	}
 	number, unit := parts[1], strings.ToLower(parts[2])
