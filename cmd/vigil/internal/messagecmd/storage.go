@@ -26,6 +26,8 @@ type storage struct {
 
 	sent, stored atomic.Int64  // numbers of messages
 	caughtUp     chan struct{} // gets a value when stored reaches sent
+
+	lastID string // the message ID that the user has set for the latest message; only send uses it
 }
 
 func (s *storage) countStored(publisher.Msg, publisher.Stored) {
@@ -38,11 +40,19 @@ func (s *storage) countStored(publisher.Msg, publisher.Stored) {
 	}
 }
 
+// idHeader is the header by which a stream recognizes a copy.
+const idHeader = "Nats-Msg-Id"
+
 // send publishes m. It waits for the ack of only the first message, so that no others are sent if there is no stream.
 func (s *storage) send(ctx context.Context, m *publisher.Msg) error {
 	if err := ctx.Err(); err != nil { // m may be an incomplete line
 		return err
 	}
+	id := m.Header.Get(idHeader)
+	if id != "" && id == s.lastID { // the stream would ack the message, and not store it
+		return fmt.Errorf("two messages have the %s %q, so the stream would drop the second; leave the header out, or add {{ID}} to it", idHeader, id)
+	}
+	s.lastID = id
 	number := s.sent.Add(1)
 	if number == 1 {
 		return s.storeFirst(ctx, m)
@@ -85,16 +95,20 @@ func (s *storage) finish(ctx context.Context) error {
 
 // drain waits until the publisher expects no more acks, and closes it. It returns nil only if each message is stored.
 func (s *storage) drain(ctx context.Context) error {
-	_ = s.pub.Flush(ctx) // takes the error of a refused API request, with which Drain would not wait
 	err := s.pub.Drain(ctx)
+	refused, isRefused := errors.AsType[*publisher.PermissionError](err)
+	isHarmless := isRefused && isOptional(refused.Subject)
 	switch {
 	case s.countWaiting() == 0:
 		return nil
-	case err != nil:
+	case err != nil && !isHarmless:
 		return fmt.Errorf("wait for the stream: %w", err)
 	}
 	return errors.New("no stream has answered some messages; check that a stream holds each subject, or add one with 'vigil stream add'")
 }
+
+// isOptional reports whether the command works without the permission for subj. That is true for the JetStream API.
+func isOptional(subj string) bool { return strings.HasPrefix(subj, jsapi.Prefix) }
 
 // giveUp closes the publisher, and reports how many messages may not be stored.
 func (s *storage) giveUp(published int64) {
@@ -131,8 +145,8 @@ func (s *storage) failAfter(ctx context.Context, timeout time.Duration) {
 // watch returns an OnEvent function that ends the command if a message cannot be stored. It passes other events to next.
 func (s *storage) watch(ctx context.Context, next func(publisher.Event)) func(publisher.Event) {
 	return func(e publisher.Event) {
-		if e.Kind == publisher.EventServerError && strings.HasPrefix(e.Subject, "$JS.API.") {
-			return // a publisher needs no permission for the API
+		if e.Kind == publisher.EventServerError && isOptional(e.Subject) {
+			return
 		}
 		if err := s.failureOf(ctx, e); err != nil {
 			s.fail(err)
