@@ -202,6 +202,10 @@ type Event struct {
 	// TakeBackErr is the reason why no message could be taken back from a stale connection. Set for Resumed, if there are
 	// unconfirmed messages that are not sent again. It is nil if the only reason is that the kernel had sent them all.
 	TakeBackErr error
+	// OnlyAcks is true if Unconfirmed and TakenBack count only the acks and requests with which Replay reads streams. The
+	// subscriber repeats them as needed, so String omits them. Set for Lost and Resumed, unless the program has called
+	// Respond or publisher.From.
+	OnlyAcks bool
 	// AtRisk has the unconfirmed messages themselves, in order. Set for Lost and NoReceiver, by publishers with
 	// Config.KeepUnconfirmed and without Config.Confirmed.
 	//
@@ -366,6 +370,9 @@ func (e Event) writeCaughtUp(b *strings.Builder) {
 }
 
 func (e Event) writeUnconfirmed(b *strings.Builder) {
+	if e.OnlyAcks {
+		return
+	}
 	if e.Unconfirmed != (Tally{}) {
 		fmt.Fprintf(b, "; %v unconfirmed", e.Unconfirmed)
 	}

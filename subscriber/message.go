@@ -85,5 +85,6 @@ func (m *Msg) RespondMsg(ctx context.Context, header Header, data []byte) error 
 		}
 		block = wire.AppendHeader(nil, header)
 	}
+	m.client.SetOnlyAcks(false)
 	return m.client.Reply(ctx, m.Reply, block, data)
 }

@@ -31,6 +31,7 @@ func (s *Subscriber) share(onRefused func(*PermissionError, int64)) (client.Shar
 		}
 	}
 	s.publisherRefused = onRefused
+	s.client.SetOnlyAcks(false)
 	return client.Shared{Client: s.client, InboxPrefix: s.cfg.InboxPrefix}, nil
 }
 

@@ -75,6 +75,7 @@ func Connect(ctx context.Context, url string, cfg Config) (*Subscriber, error) {
 		s.cancel()
 		return nil, err
 	}
+	s.client.SetOnlyAcks(true) // until Respond or publisher.From
 	return s, nil
 }
 

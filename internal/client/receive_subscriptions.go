@@ -149,3 +149,6 @@ func (rx *receiver) endIfDelivered(s *subscription, delivered int64) {
 		}
 	}
 }
+
+// SetOnlyAcks sets whether all published messages are the acks and requests of subscriptions that read streams.
+func (rx *receiver) SetOnlyAcks(onlyAcks bool) { rx.events.OnlyAcks.Store(onlyAcks) }

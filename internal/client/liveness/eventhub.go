@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"vigil/connection"
 )
@@ -15,7 +16,10 @@ const maxQueuedEvents = 256
 // Hub passes every event to all its queues, in the same order. It never waits for a receiver.
 type Hub struct {
 	Keep int64 // maximum bytes of Event.AtRisk in each queue, in addition to those of the newest event
-	mu   sync.Mutex
+	// OnlyAcks is true while the program has sent no message of its own. Emit sets Event.OnlyAcks from it.
+	OnlyAcks atomic.Bool
+
+	mu sync.Mutex
 
 	// Guarded by mu.
 	queues []*Queue
@@ -63,6 +67,9 @@ func (h *Hub) Emit(e connection.Event) {
 		return
 	}
 	h.closed = e.Kind == connection.EventClosed
+	isOutage := e.Kind == connection.EventLost || e.Kind == connection.EventResumed
+	hasCounts := e.Unconfirmed.Plus(e.TakenBack) != connection.Tally{}
+	e.OnlyAcks = isOutage && hasCounts && h.OnlyAcks.Load()
 	h.stats.add(e)
 	for _, q := range h.queues {
 		if len(q.events) == maxQueuedEvents {

@@ -102,6 +102,7 @@ func attributes(e connection.Event) []slog.Attr {
 	add(e.TakenBack.Messages > 0, slog.Int64("taken_back", e.TakenBack.Messages))
 	add(e.Dropped.Messages > 0, slog.Int64("dropped", e.Dropped.Messages))
 	add(e.Late > 0, slog.Int64("late", e.Late))
+	add(e.OnlyAcks, slog.Bool("only_acks", true))
 	add(e.CatchesUp, slog.Bool("catches_up", true))
 	add(e.NoneMissed, slog.Bool("none_missed", true))
 	add(e.Attempt > 0, slog.Int("attempt", e.Attempt))

@@ -67,6 +67,8 @@ type Record struct {
 	PublishersAtRisk bool `json:"publishers_at_risk,omitempty"`
 	// For events such as "lines differ": the number of messages that were discarded.
 	Dropped int64 `json:"dropped,omitempty"`
+	// For the events "lost" and "resumed": the unconfirmed messages are only acks and requests for reading streams.
+	OnlyAcks bool `json:"only_acks,omitempty"`
 	// For the event "resumed": all subscriptions read streams, and an event "caught up" follows for each.
 	CatchesUp bool `json:"catches_up,omitempty"`
 	// For the event "caught up": the number of messages that arrived late, and whether it is proved that none was missed.
@@ -110,7 +112,7 @@ func EventOf(e subscriber.Event) Record {
 		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, TakenBack: e.TakenBack.Messages,
 		Missed: e.Missed, Subject: e.Subject, Text: e.String(),
 		QueueGroupsAtRisk: e.QueueGroupsAtRisk, PublishersAtRisk: e.PublishersAtRisk, Dropped: e.Dropped.Messages,
-		CatchesUp: e.CatchesUp, Late: e.Late, NoneMissed: e.NoneMissed}
+		OnlyAcks: e.OnlyAcks, CatchesUp: e.CatchesUp, Late: e.Late, NoneMissed: e.NoneMissed}
 	switch {
 	case e.Loss != nil:
 		r.Cause = e.Loss.Cause.String()
