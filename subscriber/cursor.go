@@ -32,6 +32,7 @@ type cursor struct {
 	recreated   bool // it was deleted and created again, and that is not reported yet
 	wholeStream bool // the subscription covers all its subjects
 	keepsAcked  bool // it keeps messages after they were acked
+	hasHoles    bool // it lacked messages in its middle when expectsLast was set
 	noStream    bool // it did not exist when we started, so all its messages are new
 
 	// The position.
@@ -110,6 +111,7 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 	config.StartSeq = c.checkedSeq + 1
 	if c.lastSeq > 0 && c.lastSeq >= s.State.FirstSeq {
 		c.expectsLast = true
+		c.hasHoles = hasHoles(&s.State)
 		config.StartSeq = c.lastSeq
 	}
 	return config
@@ -131,6 +133,19 @@ func (c *cursor) beginCatchUp(s *jsapi.Stream, existing *jsapi.Consumer) {
 	if !continues || c.byTime || c.isNewStream(s) || s.State.LastSeq < position {
 		c.catchUp.loseTrack()
 	}
+	if existing != nil && c.mayHaveJumped(s, existing, position) {
+		c.catchUp.loseTrack()
+	}
+}
+
+// mayHaveJumped reports whether a durable consumer may have passed messages without delivering them.
+func (c *cursor) mayHaveJumped(s *jsapi.Stream, existing *jsapi.Consumer, position uint64) bool {
+	if !c.hasPosition() { // a purge or a limit moves the consumer to the stream's first message
+		return position > 0 && position < s.State.FirstSeq
+	}
+	// A consumer that was created again numbers its deliveries from 1.
+	hasFewerDeliveries := existing.Delivered.Consumer+1 < c.nextDelivery
+	return hasFewerDeliveries && existing.Delivered.Stream > max(c.checkedSeq, c.unacked.maxSeq)
 }
 
 // handleLoss is called when the connection is lost. An EventCaughtUp will follow.
@@ -140,7 +155,11 @@ func (c *cursor) handleLoss() {
 }
 
 // handleStreamState continues the catch-up with a state that was requested in its present phase.
-func (c *cursor) handleStreamState(s *jsapi.StreamState) {
+func (c *cursor) handleStreamState(stream *jsapi.Stream) {
+	if c.isNewStream(stream) {
+		c.catchUp.loseTrack()
+	}
+	s := &stream.State
 	switch c.catchUp.phase {
 	case awaitsEnd:
 		c.catchUp.end = s.LastSeq
@@ -201,14 +220,19 @@ func (c *cursor) countDropped(s *jsapi.Stream) {
 
 // consumerStarted sets the consumer that delivers from now on.
 func (c *cursor) consumerStarted(made *jsapi.Consumer) {
+	othersAcked := c.nextDelivery > 0 && made.AckFloor.Consumer >= c.nextDelivery
 	c.consumer = made.Name
 	c.nextDelivery = made.Delivered.Consumer + 1
 	c.awaited = 0
 	c.received = 0
-	c.reclaim.consumerStarted(made, c.lacksDelivered(made))
+	c.reclaim.consumerStarted(made, c.lacksDelivered(made), othersAcked)
 	c.catchUp.redeliveryEnd = 0
 	if c.lacksDelivered(made) {
 		c.catchUp.redeliveryEnd = made.Delivered.Stream
+	}
+	c.catchUp.inherited = 0
+	if c.lastSeq == 0 {
+		c.catchUp.inherited = made.Unacked
 	}
 	c.catchUp.awaitBacklog(c.hasAllOf(made))
 }
@@ -256,6 +280,7 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 			c.catchUp.countBacklog(d)
 			return duplicateDelivery
 		}
+		c.handleMissingLast()
 	}
 	if d.StreamSeq <= c.lastSeq {
 		c.catchUp.countBacklog(d)
@@ -266,18 +291,27 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 	return newDelivery
 }
 
+// handleMissingLast is called if a new consumer has not delivered our last message again. Unless it
+// was deleted, the stream has lost its end, and has used the sequence for another subject.
+func (c *cursor) handleMissingLast() {
+	if !c.hasHoles {
+		c.catchUp.loseTrack()
+	}
+}
+
 // countSkipped counts the sequences between the last message and this one, if there are any. The
 // stream has dropped these messages, or they have other subjects.
 func (c *cursor) countSkipped(d *jsapi.Delivery) {
-	if !c.keepsAcked || c.gapUnknown || d.StreamSeq <= c.checkedSeq+1 {
+	checked := max(c.checkedSeq, c.catchUp.redeliveryEnd) // redeliveries arrive in any order
+	if !c.keepsAcked || c.gapUnknown || d.StreamSeq <= checked+1 {
 		return
 	}
-	n := d.StreamSeq - c.checkedSeq - 1
+	n := d.StreamSeq - checked - 1
 	switch {
 	case c.wholeStream && c.checkedSeq >= c.historyEnd:
 		c.catchUp.dropped += n
 	case c.mayHavePending:
-		c.catchUp.addSkipped(c.checkedSeq+1, n)
+		c.catchUp.addSkipped(checked+1, n)
 	}
 }
 
@@ -285,7 +319,10 @@ func (c *cursor) countSkipped(d *jsapi.Delivery) {
 func (c *cursor) advance(d *jsapi.Delivery) {
 	c.lastSeq = d.StreamSeq
 	c.lastStored = d.Stored
-	c.checkedSeq = d.StreamSeq
+	isRedelivery := d.Times > 1 || d.StreamSeq <= c.catchUp.redeliveryEnd
+	if !isRedelivery || d.StreamSeq > c.checkedSeq {
+		c.checkedSeq = d.StreamSeq
+	}
 	c.byTime = false
 	c.gapUnknown = false
 	c.identity.mayBeNew = false
@@ -348,6 +385,9 @@ func (c *cursor) takeReport(isCheckDue bool) (report catchUpReport, ok bool) {
 		return report, false
 	}
 	isNews := hasLoss || c.catchUp.late > 0 || c.catchUp.isAfterLoss
+	if c.expectsLast {
+		c.handleMissingLast()
+	}
 	report = c.catchUp.takeCounts()
 	report.recreated = c.recreated
 	c.recreated = false

@@ -33,6 +33,7 @@ type catchUp struct {
 
 	end           uint64 // the last sequence of the backlog
 	redeliveryEnd uint64 // up to this sequence, a durable consumer may deliver messages again
+	inherited     int    // unacked messages of an earlier program that are yet to arrive, in any order
 	gaplessTo     uint64 // each sequence from our old position up to this one has arrived
 	isUncertain   bool   // there can be no proof
 
@@ -82,17 +83,29 @@ func (c *catchUp) countNew(d *jsapi.Delivery) {
 	if d.StreamSeq <= c.gaplessTo && d.Times == 1 { // the stream uses a sequence again
 		c.isUncertain = true
 	}
-	if c.lastLate < d.StreamSeq && d.StreamSeq <= c.end {
+	isInherited := c.awaitsInherited(d)
+	if isInherited {
+		c.inherited--
+	}
+	if isInherited || c.lastLate < d.StreamSeq && d.StreamSeq <= c.end {
 		c.late++
-		c.lastLate = d.StreamSeq
+		c.lastLate = max(c.lastLate, d.StreamSeq)
 	}
 	c.countBacklog(d)
+}
+
+// awaitsInherited reports whether inherited messages are missing, and d is no newer message.
+func (c *catchUp) awaitsInherited(d *jsapi.Delivery) bool {
+	return c.inherited > 0 && d.StreamSeq <= c.redeliveryEnd
 }
 
 // countBacklog records a delivery, which may be the last one of the backlog.
 func (c *catchUp) countBacklog(d *jsapi.Delivery) {
 	if d.StreamSeq == c.gaplessTo+1 {
 		c.gaplessTo++
+	}
+	if c.awaitsInherited(d) {
+		return
 	}
 	isLast := d.Pending == 0 && d.StreamSeq >= c.redeliveryEnd // Pending has no redeliveries
 	if isLast || d.StreamSeq >= c.end {
@@ -116,10 +129,12 @@ func (c *catchUp) endBacklog() {
 func (c *catchUp) prove(s *jsapi.StreamState) {
 	c.resolveSkipped(s.FirstSeq)
 	coversGaps := s.FirstSeq <= c.gaplessTo+1 && s.LastSeq >= c.end
-	hasHoles := s.FirstSeq+s.Messages != s.LastSeq+1
-	c.isUncertain = c.isUncertain || !coversGaps || hasHoles
+	c.isUncertain = c.isUncertain || !coversGaps || hasHoles(s)
 	c.phase = upToDate
 }
+
+// hasHoles reports whether a stream has removed messages after its first one.
+func hasHoles(s *jsapi.StreamState) bool { return s.FirstSeq+s.Messages != s.LastSeq+1 }
 
 // addSkipped records n skipped sequences that begin at from.
 func (c *catchUp) addSkipped(from, n uint64) {

@@ -203,3 +203,26 @@ func TestCursorWhenCreatedChanges(t *testing.T) {
 		}
 	}
 }
+
+// The stream has lost its end, and now has another subject at the sequence of our last message.
+func TestCursorProvesNothingAfterAReusedSequence(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		stream := &jsapi.Stream{Created: time.Unix(1, 0), State: jsapi.StreamState{FirstSeq: 1, LastSeq: 5, Messages: 5}}
+		consumer := &jsapi.Consumer{Name: "c"}
+		if late {
+			stream.State = jsapi.StreamState{FirstSeq: 1, LastSeq: 6, Messages: 6}
+			consumer.NumPending = 1
+		}
+		c := cursor{identity: streamIdentity{created: stream.Created}, lastSeq: 5, checkedSeq: 5}
+		c.handleLoss()
+		c.consumerConfig(stream, nil)
+		c.consumerStarted(consumer)
+		if late {
+			c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 6, Times: 1}, "")
+		}
+		report, ok := c.takeReport(true)
+		if !ok || report.noneMissed {
+			t.Errorf("with a late message %v: reported %v, %+v", late, ok, report)
+		}
+	}
+}

@@ -22,7 +22,8 @@ func (r *replay) startMessage(d *jsapi.Delivery) bool {
 func (r *replay) finishMessage() {
 	r.mu.Lock()
 	reply := r.cursor.unacked.finish()
-	isPrefetching := r.prefetch.wasRaised
+	// Redeliveries arrive together, even with a max_ack_pending of 1.
+	isPrefetching := r.prefetch.wasRaised || len(r.cursor.unacked.unhandled) > 0
 	r.mu.Unlock()
 	if reply == "" {
 		return

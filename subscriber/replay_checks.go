@@ -65,7 +65,7 @@ func (c *streamChecks) checkCatchUp(ctx context.Context) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cursor.handleStreamState(&stream.State)
+	r.cursor.handleStreamState(stream)
 	signal(r.wake)
 }
 

@@ -150,7 +150,8 @@ func (r *replay) useConsumer(consumer *jsapi.Consumer, connNumber int64, isStill
 	r.redelivery = redelivery{}
 	expected := r.cursor.unacked.expectedAgain(consumer)
 	if r.opts.isDurable && expected > 1 { // a single message needs no sorting
-		r.redelivery.state = redeliveryAwaited
+		sendsNaks := len(r.cursor.unacked.toNak) > 0
+		r.redelivery.begin(consumer, sendsNaks, time.Now())
 		r.sub.queue.holdForRedelivery(expected)
 	}
 	r.mu.Unlock()

@@ -79,7 +79,8 @@ type replayOptions struct {
 // After a crash, only the message that was being handled is delivered again, within some seconds.
 // If you leave a loop with break or return, the next loop also gets the current message again. To
 // avoid that for a message that was handled, end the loop by its context. If the broker crashes as
-// well, more messages may be delivered again: nats-server stores acks with a short delay.
+// well, more messages may be delivered again: nats-server stores acks with a short delay. The same
+// holds if the last acks are lost with the connection of the crashed program.
 // Deliveries that were lost in a restart of the broker are requested again after half a second,
 // unless another program seems to use the name.
 //

@@ -124,7 +124,7 @@ func (l *readLoop) finishStall() {
 	if isOverdue {
 		r.redelivery.handleTimeout(arrived)
 	}
-	step := r.redelivery.check(arrived)
+	step := r.redelivery.check(arrived, time.Now())
 	r.mu.Unlock()
 	l.apply(step)
 }
@@ -134,7 +134,7 @@ func (l *readLoop) checkRedelivery() {
 	r := l.replay
 	arrived := r.sub.queue.countRedelivered()
 	r.mu.Lock()
-	step := r.redelivery.check(arrived)
+	step := r.redelivery.check(arrived, time.Now())
 	r.mu.Unlock()
 	l.apply(step)
 }

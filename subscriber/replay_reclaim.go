@@ -40,9 +40,10 @@ func (r *reclaim) countDelivery(ackSubject string, followsOthers bool) {
 	}
 }
 
-// consumerStarted records the state before our first request.
-func (r *reclaim) consumerStarted(consumer *jsapi.Consumer, lacksDelivered bool) {
-	if consumer.Requests > 0 {
+// consumerStarted records the state before our first request. othersAcked is true if a delivery
+// that we never received has an ack.
+func (r *reclaim) consumerStarted(consumer *jsapi.Consumer, lacksDelivered, othersAcked bool) {
+	if consumer.Requests > 0 || othersAcked {
 		r.sharedFor = soleDeliveries
 	}
 	r.last = 0

@@ -2,7 +2,15 @@ package subscriber
 
 //vigil:pure
 
-import "vigil/internal/jsapi"
+import (
+	"time"
+
+	"vigil/internal/jsapi"
+)
+
+// maxRedeliveryPause is the ack_wait of the consumers that we create. A longer one must not stop
+// all programs while we wait for messages that another one has received.
+const maxRedeliveryPause = 5 * time.Second
 
 type redeliveryState uint8
 
@@ -21,6 +29,20 @@ const (
 type redelivery struct {
 	state   redeliveryState
 	arrived int // how many messages had arrived at the last check
+	// dueAt is when all messages of a crashed program have passed their ack_wait. Each has its own
+	// deadline, so a pause before dueAt is no stall. It is zero if we send naks for the messages.
+	dueAt time.Time
+	// firstNew is the sequence after those that were delivered. An earlier message can count as a
+	// first delivery, if it had found no subscriber.
+	firstNew uint64
+}
+
+// begin starts the wait for the unacked messages of a consumer.
+func (w *redelivery) begin(consumer *jsapi.Consumer, sendsNaks bool, now time.Time) {
+	*w = redelivery{state: redeliveryAwaited, firstNew: consumer.Delivered.Stream + 1}
+	if !sendsNaks {
+		w.dueAt = now.Add(min(consumer.Config.AckWait, maxRedeliveryPause))
+	}
 }
 
 // redeliveryStep is the result of a check.
@@ -34,7 +56,7 @@ const (
 
 // handleDelivery records a delivery, and reports whether a check can end the wait now.
 func (w *redelivery) handleDelivery(d *jsapi.Delivery) bool {
-	if w.state == noRedelivery || d.Times != 1 {
+	if w.state == noRedelivery || d.Times != 1 || d.StreamSeq < w.firstNew {
 		return false
 	}
 	w.state = redeliveryComplete // the broker delivers all older messages before a new one
@@ -49,14 +71,14 @@ func (w *redelivery) handleTimeout(arrived int) {
 }
 
 // check records how many messages have arrived, and returns the next step.
-func (w *redelivery) check(arrived int) redeliveryStep {
+func (w *redelivery) check(arrived int, now time.Time) redeliveryStep {
 	hasStalled := w.hasStalled(arrived)
 	w.arrived = arrived
 	switch {
 	case w.state == redeliveryComplete:
 		w.state = noRedelivery
 		return releaseQueue
-	case hasStalled:
+	case hasStalled && !now.Before(w.dueAt):
 		return runStallTimeout
 	}
 	return stopStallTimeout
