@@ -171,6 +171,21 @@ func (c *receiverCheck) onRefused(e *PermissionError, connection int64) {
 	c.wakeUp()
 }
 
+// onMessageRefused fails the messages to a forbidden subject of a stream, which would otherwise wait for its answer.
+func (c *receiverCheck) onMessageRefused(e *PermissionError) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tracker.streamOf(e.Subject) == "" {
+		return
+	}
+	for _, m := range c.tracker.sent {
+		if m.subject == e.Subject {
+			c.tracker.markFailed(m, e, time.Now())
+		}
+	}
+	c.wakeUp()
+}
+
 // send passes a message to the client, and waits if its send queue is full. The caller holds mu, so that sendNumber is
 // set before an answer is handled. send unlocks mu only while it waits.
 func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {

@@ -115,6 +115,9 @@ func (p *Publisher) onRefused(e *PermissionError, connection int64) {
 	if p.receiverCheck != nil && e.Subscription && e.Subject == p.receiverCheck.prefix+"*" {
 		p.receiverCheck.onRefused(e, connection)
 	}
+	if p.receiverCheck != nil && !e.Subscription {
+		p.receiverCheck.onMessageRefused(e)
+	}
 	r := &p.requests
 	r.mu.Lock()
 	defer r.mu.Unlock()

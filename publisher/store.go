@@ -207,18 +207,18 @@ func (c *storeCall) end() {
 // answer comes, or the connection is lost, the error is client.ErrOverdue.
 func (c *storeCall) try(ctx context.Context) (s Stored, err error) {
 	a, isLate, _ := c.answers.take()
-	if !isLate {
+	if !isLate || a.isFromSubscriber() {
 		a, err = c.request(ctx)
 	}
 	if err = cmp.Or(err, a.err); err != nil {
 		return s, err
 	}
+	if a.isFromSubscriber() {
+		return s, fmt.Errorf("the answer %.60q is not that of a stream; check that a stream holds the subject: vigil stream ls", a.msg.Data)
+	}
 	var answer jsapi.Stored
 	if err := jsapi.Decode(a.msg.Data, &answer); err != nil {
 		return s, err
-	}
-	if answer.Stream == "" {
-		return s, fmt.Errorf("the answer %.60q is not that of a stream", a.msg.Data)
 	}
 	return Stored{Stream: answer.Stream, Sequence: answer.Seq}, nil
 }
@@ -236,11 +236,38 @@ func (c *storeCall) request(ctx context.Context) (a answer, err error) {
 	}
 	attempt, cancel := p.client.WithAnswerTimeout(ctx, c.timeout)
 	defer cancel()
-	a, err = p.nextReply(attempt, c.answers)
+	a, err = c.nextAnswer(attempt)
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		c.timeout = nextStoreTimeout(c.timeout, len(m.Data))
 		c.isOverdue = errors.Is(context.Cause(attempt), client.ErrOverdue)
 		return a, client.ErrOverdue
 	}
 	return a, err
+}
+
+// nextAnswer skips the replies of subscribers, which can be faster than the stream. It returns such a reply only if the
+// stream's answer is overdue: each further attempt would make the subscriber handle the message again.
+func (c *storeCall) nextAnswer(ctx context.Context) (answer, error) {
+	var skipped answer
+	for {
+		a, err := c.p.nextReply(ctx, c.answers)
+		switch {
+		case err == nil && a.isFromSubscriber():
+			skipped = a
+		case err != nil && skipped.msg != nil && errors.Is(context.Cause(ctx), client.ErrOverdue):
+			return skipped, nil
+		default:
+			return a, err
+		}
+	}
+}
+
+// isFromSubscriber reports whether a is a message that is neither an ack nor a refusal of JetStream.
+func (a answer) isFromSubscriber() bool {
+	if a.msg == nil {
+		return false
+	}
+	s, isFromStream := jsapi.ParseStored(a.msg.Data)
+	isRefusal := s.Error != nil && s.Error.ErrCode != 0
+	return !isFromStream && !isRefusal
 }
