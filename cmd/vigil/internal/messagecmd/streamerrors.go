@@ -46,7 +46,6 @@ var optionsToFlags = strings.NewReplacer(
 	" Durable ", " --durable ",
 	" FromSequence", " --start-sequence",
 	" FromTime", " --since",
-	"nats stream add", "vigil stream add",
 )
 
 // explainReplay returns the error of a subscription that reads a stream, with a remedy for the command line.
