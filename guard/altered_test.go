@@ -124,7 +124,7 @@ func replaceNATS(t *testing.T, replacement string) (modFile string) {
 	return modFile
 }
 
-// runGo runs the go command in the module's directory. Its tests are the quick ones.
+// runGo runs the go command in the module's directory. It clears VIGIL_TEST, so no long test runs.
 func runGo(t *testing.T, args ...string) (string, error) {
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Dir = ".."

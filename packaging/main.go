@@ -161,7 +161,7 @@ var programs = []string{"vigil", "vigil-lab"}
 // textFiles has patterns for the files of the repository that the archives contain.
 var textFiles = []string{
 	"LICENSE", "*.md", "docs/*.md", "docs/*.png", "docs/*.svg", "docs/*/*.md", "monitoring/*.yml", "monitoring/*.json",
-	"examples/*.md", "examples/*.y*ml", "examples/*/*.go", "examples/*/main.mjs", "examples/*/main.py", "examples/*/Dockerfile", "examples/*/package.json", "examples/*/requirements.txt",
+	"doc.go", "integration/incident_test.go", "examples/*.md", "examples/*.y*ml", "examples/*/*.go", "examples/*/main.mjs", "examples/*/main.py", "examples/*/Dockerfile", "examples/*/package.json", "examples/*/requirements.txt",
 }
 
 // writeTexts writes the files that are the same on all systems into dir, and returns dir. These are

@@ -11,7 +11,7 @@ description: |
   When a NATS server loses power, its subscribers get no error and no messages.
   "vigil proxy" detects that for programs in any language, and gives them
   another server. "vigil doctor" finds out why a subscriber receives nothing.
-  The package also has alert rules for Prometheus, a small NATS broker, and
+  The package also has alert rules for Prometheus, a NATS broker, and
   vigil-lab, which simulates failures. Its services are not started by default:
   vigil-proxy for the proxy, and vigil for the broker.
 contents:

@@ -23,6 +23,9 @@ import (
 // root is the directory of the module.
 const root = "../.."
 
+// module is the path of the root package. renamemodule replaces that path only with its slash.
+var module = strings.TrimSuffix("vigil/", "/")
+
 // listed is a package in the output of `go list -json`.
 type listed struct {
 	ImportPath string
@@ -96,7 +99,7 @@ var layers = [][]string{
 	{"cmd/vigil/internal/control", "cmd/vigil/internal/output", "internal/lab"},
 	{"cmd/vigil/internal/connect", "internal/lab/..."},
 	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd", "cmd/vigil/internal/proxycmd", "cmd/vigil/internal/streamcmd"},
-	{"cmd/vigil", "cmd/vigil-lab", "examples/...", "integration/...", "vigil"},
+	{"cmd/vigil", "cmd/vigil-lab", "examples/...", "integration/...", module},
 }
 
 // matches reports whether a pattern of layers or bans is for the package with this import path.
@@ -225,14 +228,14 @@ func TestOnlyOnePackageReachesIntoNATSGo(t *testing.T) {
 func TestBubblesUseVirtualTime(t *testing.T) {
 	examples := []string{"broker/brokertest/page_test.go", "examples/orders/app_test.go", "internal/lab/lesson/lesson_test.go"}
 	call := regexp.MustCompile(`synctest\.Test\(`)
-	module := os.DirFS(root)
+	repository := os.DirFS(root)
 	for path := range list(t, "-tags=slow", "./...") {
-		files, err := fs.Glob(module, strings.TrimPrefix(path, "vigil/")+"/*_test.go")
+		files, err := fs.Glob(repository, strings.TrimPrefix(path, "vigil/")+"/*_test.go")
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, file := range files {
-			source, err := fs.ReadFile(module, file)
+			source, err := fs.ReadFile(repository, file)
 			if err != nil {
 				t.Fatal(err)
 			}

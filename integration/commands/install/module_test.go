@@ -132,7 +132,7 @@ func TestPublished(t *testing.T) {
 	app.checkProgram(t)
 
 	// All packages can be built, and the tests of names and pages accept the new module path.
-	published.run(t, "go", "vet", "./...")
+	published.run(t, "go", "vet", "-tags=slow", "./...")
 	published.run(t, "go", "test", "-tags=slow", "./docs", "./internal/layers", "./internal/testsupport/testenv/compat", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Baseline|Renaming|Program")
 }
 

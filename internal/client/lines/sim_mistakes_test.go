@@ -121,7 +121,7 @@ func TestMistakesAreFound(t *testing.T) {
 			} else if m.script != "" {
 				tests = "TestScripts/^" + m.script + "$"
 			}
-			cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay(t, m.file, m.right, m.wrong), "-run", tests)
+			cmd := exec.Command("go", "test", "-tags=slow", "-vet=off", "-overlay", overlay(t, m.file, m.right, m.wrong), "-run", tests, "-schedules=1000")
 			cmd.Env = append(os.Environ(), testenv.Env+"=")
 			out, err := cmd.CombinedOutput()
 			if err == nil || !finding.Match(out) {
