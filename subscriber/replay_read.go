@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"time"
+
+	"vigil/internal/client"
 )
 
 // readLoop reads from one consumer. It has the timers, which all end with run. Only the goroutine
@@ -239,10 +241,12 @@ func (l *readLoop) requestMore() {
 	c.addRequest(&pull)
 	subject := r.api.PullSubject(r.stream, c.consumer)
 	reply := r.api.PullReply(r.health.generation)
+	// On the next connection, this request would look like that of another program.
+	receipt := &client.Receipt{Connection: r.health.connNumber}
 	r.mu.Unlock()
 	body, err := json.Marshal(pull)
 	if err == nil {
-		err = r.client.Publish(r.ctx, subject, reply, nil, body)
+		err = r.client.PublishWatched(r.ctx, subject, reply, nil, body, receipt)
 	}
 	if err != nil {
 		r.restartConsumer()

@@ -258,11 +258,12 @@ func (q *outQueue) dropMessages(mustDrop func(op *wire.Op) bool) (dropped connec
 	return q.dropFrom(q.chunks, func(op *wire.Op, _ *Receipt) bool { return mustDrop(op) })
 }
 
-// dropAnswered removes the requests from the first chunk that were queued again, and whose reply has arrived after all.
-func (q *outQueue) dropAnswered() {
-	isAnswered := func(p placedReceipt) bool { return p.fate == Answered }
-	if len(q.chunks) > 0 && slices.ContainsFunc(q.chunks[0].receipts, isAnswered) {
-		q.dropFrom(q.chunks[:1], func(_ *wire.Op, r *Receipt) bool { return r != nil && r.fate == Answered })
+// dropObsolete removes the messages from the first chunk that the connection with this number must not send, such as a
+// request that was queued again, and whose reply has arrived after all.
+func (q *outQueue) dropObsolete(number int64) {
+	isObsolete := func(p placedReceipt) bool { return p.isObsolete(number) }
+	if len(q.chunks) > 0 && slices.ContainsFunc(q.chunks[0].receipts, isObsolete) {
+		q.dropFrom(q.chunks[:1], func(_ *wire.Op, r *Receipt) bool { return r.isObsolete(number) })
 	}
 }
 

@@ -25,6 +25,9 @@ type Receipt struct {
 	// Request is the context of a caller that waits for a reply, and gets "no responders" if there is no subscriber. It is
 	// nil for other messages.
 	Request context.Context
+	// Connection, unless it is 0, is the number of the only connection on which the message makes sense, as
+	// Stats.Connections counts. A later connection drops it without a report.
+	Connection int64
 
 	// Guarded by the client's lock.
 	fate   Fate
@@ -37,6 +40,11 @@ type Receipt struct {
 func (r *Receipt) isAwaited() bool { return r.isRequest() && r.Request.Err() == nil }
 
 func (r *Receipt) isRequest() bool { return r != nil && r.Request != nil }
+
+// isObsolete reports whether the connection with this number must not send the message. r may be nil.
+func (r *Receipt) isObsolete(number int64) bool {
+	return r != nil && (r.fate == Answered || r.Connection != 0 && r.Connection != number)
+}
 
 // settle sets the fate of a pending message.
 func (r *Receipt) settle(f Fate) {

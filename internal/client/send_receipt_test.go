@@ -84,3 +84,16 @@ func TestMessagesThatWereTakenBackKeepTheirReceipts(t *testing.T) {
 		}
 	}
 }
+
+func TestMessageForOneConnection(t *testing.T) {
+	bubble(t, Config{}, func(r *rig) {
+		r.stop()
+		r.send("first", &Receipt{Connection: 1})
+		r.send("second", &Receipt{Connection: 2})
+		r.restart("new")
+		r.flush()
+		if got, _ := r.peer.conn(1).payloads(); !slices.Equal(got, []string{"second"}) {
+			t.Errorf("the second connection has sent %q", got)
+		}
+	})
+}

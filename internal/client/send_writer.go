@@ -162,7 +162,7 @@ func (w writer) finishChunk() {
 // were sent since the last PING. mu is held.
 func (w writer) takeChunk(q *outQueue) {
 	tx := w.tx
-	q.dropAnswered()
+	q.dropObsolete(tx.connNumber(w.conn))
 	ch := q.pop()
 	if ch == nil {
 		return
