@@ -37,6 +37,7 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 			b.stopPolling()
 			b.wg.Wait()
 			b.closePoller()
+			b.clients.abortAll() // none is left, but a timer may still be logging their dropped output
 			b.clients.warnings.EndPeriod()
 			b.log.Info("broker stopped")
 			close(b.stopped)

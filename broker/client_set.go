@@ -21,8 +21,9 @@ type clientSet struct {
 	running  *sync.WaitGroup    // counts the clients, for Shutdown
 	warnings *throttle.Warnings // limits the warnings about clients
 	// aborted is done when a broker that stops must wait no longer for its clients and leaf connections.
-	aborted context.Context
-	abort   context.CancelFunc
+	aborted  context.Context
+	abort    context.CancelFunc
+	aborting sync.Mutex // held during abortAll
 
 	lastID atomic.Uint64 // the last client ID; leaf connections and participants get one, too
 	// noSubscribers counts the published messages that had no subscriber.
@@ -293,8 +294,11 @@ func (cs *clientSet) closeAll() {
 	}
 }
 
-// abortAll closes all connections at once, and ends the waits for leaf connections.
+// abortAll closes all connections at once, and ends the waits for leaf connections. When it returns, earlier calls have
+// ended, too.
 func (cs *clientSet) abortAll() {
+	cs.aborting.Lock()
+	defer cs.aborting.Unlock()
 	cs.abort()
 	for _, c := range cs.all() {
 		c.setReason(closing.ServerShutdown)
