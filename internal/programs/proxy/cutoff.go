@@ -9,22 +9,28 @@ import (
 // by then. One that only writes learns of the loss from a reset.
 const maxDeadWrites = 2 * time.Second
 
+// cutoffSteps divides that time. A stall of the proxy counts as one step, so it can still read what the client has written
+// meanwhile. The reset would discard that.
+const cutoffSteps = 16
+
 // cutoff decides when to reset the client of a failed session. A client that publishes nothing gets no reset, as from a
 // closed socket of its server. So it keeps its time to read.
 type cutoff struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	at    time.Time   // zero while the session works
-	timer *time.Timer // nil until the client has published after the failure
+	timer     *time.Timer // nil while the session works
+	steps     int         // since the failure
+	reset     func()      // nil until the client has published after the failure
+	isStopped bool
 }
 
 // fail is called when the client's messages may no longer reach the server. Only the first call counts.
 func (c *cutoff) fail() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.at.IsZero() {
-		c.at = time.Now().Add(maxDeadWrites)
+	if c.timer == nil {
+		c.timer = time.AfterFunc(maxDeadWrites/cutoffSteps, c.step)
 	}
 }
 
@@ -32,16 +38,39 @@ func (c *cutoff) fail() {
 func (c *cutoff) schedule(reset func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.at.IsZero() && c.timer == nil {
-		c.timer = time.AfterFunc(time.Until(c.at), reset)
+	if c.timer == nil || c.reset != nil {
+		return
 	}
+	c.reset = reset
+	if c.steps >= cutoffSteps {
+		c.timer.Reset(0)
+	}
+}
+
+func (c *cutoff) step() {
+	if reset := c.countStep(); reset != nil {
+		reset()
+	}
+}
+
+// countStep returns the reset if it is due.
+func (c *cutoff) countStep() (reset func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isStopped {
+		return nil
+	}
+	c.steps++
+	if c.steps < cutoffSteps {
+		c.timer.Reset(maxDeadWrites / cutoffSteps)
+		return nil
+	}
+	return c.reset
 }
 
 // stop is called when the client's data has ended.
 func (c *cutoff) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.timer != nil {
-		c.timer.Stop()
-	}
+	c.isStopped = true
 }
