@@ -70,7 +70,7 @@ func TestShutdownConfirmsNothingMore(t *testing.T) {
 	lingerLong(t)
 	b := startTest(t, Config{})
 	pub := rawConn(t, b)
-	b.cancelLifetime() // the step before the first client is closed
+	b.cancelLifetime() // Shutdown does this before it closes the first client
 	_, err := io.WriteString(pub, "PUB a 0\r\n\r\nPING\r\n")
 	testenv.Must(t, err)
 	testenv.Must(t, pub.(*net.TCPConn).CloseWrite())

@@ -13,7 +13,7 @@ func TestFirstPingWaitsAfterAStall(t *testing.T) {
 	p := newPlan(heartbeat.Within(time.Hour), connected, 0, 0)
 	s := signs{heard: connected, firstOpHandled: connected, firstOpInTime: true}
 	if d := p.check(p.due.Add(time.Second), s); d.ping {
-		t.Error("the broker sends a PING before it has read what came during its stall")
+		t.Error("the broker sends a PING before it has read the input from its stall")
 	}
 	if d := p.check(p.due, s); !d.ping {
 		t.Error("the first PING does not follow")

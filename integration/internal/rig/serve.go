@@ -60,7 +60,7 @@ func feedFromWithin(addr, subject string, trust *tls.Config) {
 		return
 	}
 	subject, length, _ := strings.Cut(subject, ":")
-	size, _ := strconv.Atoi(length) // 0 for none
+	size, _ := strconv.Atoi(length) // 0 if there is no length
 	padding := strings.Repeat("x", size)
 	for n := 0; ; n++ {
 		if err := pub.Publish(context.Background(), subject, fmt.Appendf(nil, "%d %s", n, padding)); err != nil {
