@@ -67,12 +67,9 @@ type origin struct {
 	hasLeft   bool      // the server of old still worked when the new one had answered
 }
 
-// delayMessages decides when next sends its first message. mu is held.
+// delayMessages decides until when next holds messages. mu is held.
 func (cl *Client) delayMessages(from origin, next *conn, now time.Time) {
 	length := cl.describeAbsence(from, next, now).subscribersWait()
-	if length > 0 && !cl.out.needsSubscribers() {
-		length = 0
-	}
 	var least time.Duration
 	hasLeftGroups := from.old != nil && from.old.info.Cluster != "" && cl.subs.inGroups > 0
 	if cl.cfg.NoEcho && hasLeftGroups {
@@ -81,7 +78,10 @@ func (cl *Client) delayMessages(from origin, next *conn, now time.Time) {
 		least = liveness.SubscriptionSpread
 	}
 	cl.delay.begin(now, length, least) // the writer ends it
-	cl.delay.endBefore(now, cl.out.firstDeadline(now, cl.cfg.AwayAge))
+	if length > 0 && cl.out.hasMessageForSubscribers() {
+		cl.delay.firstHeld = cl.out.chunks[0]
+		cl.delay.endBefore(now, cl.out.firstDeadline(now, cl.cfg.AwayAge))
+	}
 }
 
 // describeAbsence collects the facts for the wait for subscribers. mu is held.
@@ -96,7 +96,7 @@ func (cl *Client) describeAbsence(from origin, next *conn, now time.Time) absenc
 	return absence{
 		length:           now.Sub(from.since),
 		shortLived:       from.shortLived,
-		wasServerAway:    isNewProcess || from.wasSilent || wasUnreachable || cl.delay.wasInterrupted(),
+		wasServerAway:    isNewProcess || from.wasSilent || wasUnreachable || cl.delay.wasInterrupted,
 		knowsOtherServer: hasPeers || !isSamePlace || from.hasLeft,
 	}
 }

@@ -77,20 +77,25 @@ func (tx *sender) FateOf(r *Receipt) Fate {
 	return r.fate
 }
 
-// SendInTime shortens the delay of the first messages for a caller that waits for them until ctx ends.
+// SendInTime shortens the delay for a caller that waits until ctx ends, also for messages that are not queued yet.
 func (tx *sender) SendInTime(ctx context.Context) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	tx.sendInTime(ctx)
+	tx.shortenDelay(ctx)
 }
 
-// sendInTime is SendInTime with mu held.
+// sendInTime shortens the delay for a caller that waits for the present queue until ctx ends. If no message is held, later
+// ones keep the whole delay. mu is held.
 func (tx *sender) sendInTime(ctx context.Context) {
-	if tx.delay.isOn() {
-		deadline, _ := ctx.Deadline()
-		tx.delay.endBefore(time.Now(), deadline)
-		tx.wakeWriter()
+	if tx.delay.firstHeld != nil {
+		tx.shortenDelay(ctx)
 	}
+}
+
+func (tx *sender) shortenDelay(ctx context.Context) {
+	deadline, _ := ctx.Deadline()
+	tx.delay.endBefore(time.Now(), deadline)
+	tx.wakeWriter()
 }
 
 // interrupt is called when c is not in use any more. A Flush that waits for a PONG fails, and messages wait for another

@@ -14,7 +14,7 @@ import (
 )
 
 // When the only server is back, its clients reconnect in random order. A subscriber that returned after this client would
-// miss its whole reconnect buffer. So the messages stay queued until Vigil's subscribers can be back.
+// miss its whole reconnect buffer, and its next messages. So they stay queued until Vigil's subscribers can be back.
 
 const (
 	// RestartWait is the shortest of these waits. Subscribers try again within search.MaxWaitAtFirst, and the rest is for
@@ -47,19 +47,49 @@ func (a absence) subscribersWait() time.Duration {
 	return max(RestartWait, backoff+backoff/8)
 }
 
-// sendDelay is the time in which a new connection sends no messages. PINGs, PONGs and SUBs are sent as usual.
+// sendDelay is the time in which a new connection holds messages. Its end is set at the reconnect. The queue flows until it
+// has a message that needs subscribers. Later messages wait, too, to keep the order. The heartbeat and SUBs never wait.
 type sendDelay struct {
-	began  time.Time
-	until  time.Time     // zero without a delay
-	least  time.Duration // nothing makes the delay shorter
-	futile time.Duration // for maxFutileWaits
+	began          time.Time
+	until          time.Time     // zero without a delay
+	least          time.Duration // all messages wait this long, in spite of deadlines; 0 when that is over
+	firstHeld      *chunk        // the writer stops here; nil until a message needs subscribers
+	futile         time.Duration // for maxFutileWaits
+	wasInterrupted bool          // the previous connection has ended during its delay
 }
 
 func (d *sendDelay) isOn() bool { return !d.until.IsZero() }
 
+// isHolding reports whether the end of the queue must wait.
+func (d *sendDelay) isHolding() bool { return d.least > 0 || d.firstHeld != nil }
+
+// blocks reports whether the front of the queue must wait.
+func (d *sendDelay) blocks(q *outQueue) bool {
+	return d.least > 0 || len(q.chunks) > 0 && q.chunks[0] == d.firstHeld
+}
+
 func (d *sendDelay) begin(now time.Time, length, least time.Duration) {
 	d.began, d.least = now, least
 	d.until = now.Add(max(least, min(length, maxFutileWaits-d.futile)))
+}
+
+// holdNext holds the messages that q gets from now on. A maxAge of 0 is no limit.
+func (d *sendDelay) holdNext(q *outQueue, now time.Time, maxAge time.Duration) {
+	d.firstHeld = q.startChunk(now)
+	d.endBefore(now, now.Add(maxAge))
+}
+
+// advance ends the parts of the delay that are over. It returns the time until the next part ends, or 0 after the last one.
+func (d *sendDelay) advance(now time.Time) time.Duration {
+	if rest := d.least - now.Sub(d.began); rest > 0 {
+		return rest
+	}
+	d.least = 0
+	if rest := d.until.Sub(now); rest > 0 {
+		return rest
+	}
+	*d = sendDelay{}
+	return 0
 }
 
 // endBefore ends the delay in time for a deadline, unless that is zero or has passed. The delay gets half of the time
@@ -74,23 +104,29 @@ func (d *sendDelay) endBefore(now, deadline time.Time) {
 	d.until = moment.Min(d.until, moment.Max(end, d.began.Add(d.least)))
 }
 
-// wasInterrupted reports whether the previous connection has ended during its delay.
-func (d *sendDelay) wasInterrupted() bool { return d.futile > 0 }
-
 // interrupt is called when the connection is lost.
 func (d *sendDelay) interrupt(now time.Time) {
-	if d.isOn() {
-		*d = sendDelay{futile: d.futile + moment.Min(now, d.until).Sub(d.began)}
+	switch {
+	case d.isHolding():
+		waited := moment.Min(now, d.until).Sub(d.began)
+		*d = sendDelay{futile: d.futile + waited, wasInterrupted: true}
+	case d.isOn():
+		*d = sendDelay{wasInterrupted: now.Before(d.until)}
 	}
 }
 
-// needsSubscribers reports whether a queued message is for all subscribers, so that a late one would miss it. A request needs
-// only one, and JetStream's messages are for the server itself.
-func (q *outQueue) needsSubscribers() bool {
+// needsSubscribers reports whether a message is for all subscribers, so that a late one would miss it. A request or reply is
+// for only one, and JetStream's messages are for the server itself. r may be nil.
+func (q *outQueue) needsSubscribers(subj []byte, r *Receipt) bool {
+	isForOne := r != nil && (r.isRequest() || r.isReply)
+	return !isForOne && !q.isForJetStream(subj)
+}
+
+func (q *outQueue) hasMessageForSubscribers() bool {
 	isFound := false
 	for _, c := range q.chunks {
 		c.eachWithReceipt(func(_, _ int, op *wire.Op, r *Receipt) {
-			if !r.isRequest() && !q.isForJetStream(op.Subject) {
+			if q.needsSubscribers(op.Subject, r) {
 				isFound = true
 			}
 		})

@@ -12,8 +12,10 @@ import (
 // and payload. The two sizes in its control line have up to 9 digits each.
 const pubOverhead = len("HPUB ") + 4*len(" ") + 2*9 + 2*len("\r\n")
 
-// Publish queues a message, and the connection's writer sends it at once. header is a block from wire.AppendHeader, or
-// nil. Publish does not keep its arguments. The caller must have checked subject, reply and header: the server would
+// Publish queues a message, and the connection's writer sends it at once, except in a sendDelay. header is a block from
+// wire.AppendHeader, or nil.
+//
+// Publish does not keep its arguments. The caller must have checked subject, reply and header: the server would
 // parse a space or a line end in them as part of the protocol.
 //
 // While there is a connection, Publish waits if OutBuffer is full, until there is space or ctx ends. Without a
@@ -68,7 +70,11 @@ func (tx *sender) Offer(subject, reply string, header, payload []byte, r *Receip
 	if tx.limits.maxLine > 0 && tx.isTooLong(lengthOfPub(len(subject), len(reply), len(header), len(payload))) {
 		return 0, nil, tx.cfg.Errors.addName(fmt.Errorf("publish: %w", lineError(subject)))
 	}
-	if hasMaxAge && (!tx.established() || tx.delay.isOn()) {
+	mayBeFirstHeld := tx.delay.isOn() && tx.delay.firstHeld == nil
+	if mayBeFirstHeld && tx.out.needsSubscribers([]byte(subject), r) {
+		tx.delay.holdNext(&tx.out, time.Now(), tx.cfg.AwayAge)
+	}
+	if hasMaxAge && (!tx.established() || tx.delay.isHolding()) {
 		tx.out.splitByAge(time.Now(), tx.cfg.AwayAge/agingSteps)
 	}
 	before := tx.out.size

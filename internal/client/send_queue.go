@@ -44,6 +44,11 @@ func (q *outQueue) tail(n int) *chunk {
 		}
 		since = c.since
 	}
+	return q.startChunk(since)
+}
+
+// startChunk appends an empty chunk.
+func (q *outQueue) startChunk(since time.Time) *chunk {
 	c := q.newChunk()
 	c.since = since
 	q.chunks = append(q.chunks, c)
@@ -225,9 +230,7 @@ func (q *outQueue) splitByAge(now time.Time, step time.Duration) {
 	if k := len(q.chunks); k > 0 && now.Sub(q.chunks[k-1].since) <= step {
 		return
 	}
-	c := q.newChunk()
-	c.since = now
-	q.chunks = append(q.chunks, c)
+	q.startChunk(now)
 }
 
 // dropWhile drops chunks from the front while mustDrop returns true, and returns the dropped messages.

@@ -29,6 +29,8 @@ type Receipt struct {
 	// Stats.Connections counts. A later connection drops it without a report.
 	Connection int64
 
+	isReply bool // the message is from Reply
+
 	// Guarded by the client's lock.
 	fate   Fate
 	copies int              // how often the message was sent

@@ -15,13 +15,24 @@ func (tx *sender) Reply(ctx context.Context, subject string, header, payload []b
 	if isQueued {
 		return nil
 	}
-	if err := tx.Publish(ctx, subject, "", header, payload); err != nil {
+	if err := tx.PublishWatched(ctx, subject, "", header, payload, tx.replyReceipt()); err != nil {
 		return err
 	}
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	tx.lastReply = tx.counters.outMessages
 	return nil
+}
+
+// replyReceipt returns a receipt that keeps a reply from causing a wait for subscribers. It returns nil in normal operation,
+// which saves an allocation.
+func (tx *sender) replyReceipt() *Receipt {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	if tx.established() && !tx.delay.isOn() {
+		return nil
+	}
+	return &Receipt{isReply: true}
 }
 
 // offerReply queues a message on the spare line, if that delivers and can take the message.

@@ -82,7 +82,7 @@ func (w writer) nextWrite() bool {
 	for !w.isClosed() {
 		w.takeControl()
 		delayEnds := w.checkDelay()
-		publishesHere := tx.own == w.conn && w.out.leaving == nil && !w.out.isPaused && !tx.delay.isOn() && w.stale.Load() == nil
+		publishesHere := tx.own == w.conn && w.out.leaving == nil && !w.out.isPaused && !tx.delay.blocks(&tx.out) && w.stale.Load() == nil
 		switch {
 		case tx.closing:
 		case w.out.replies.size > 0:
@@ -101,20 +101,22 @@ func (w writer) nextWrite() bool {
 	return false
 }
 
-// checkDelay ends the delay of the first messages when it is over. Until then, it returns a channel for that time. mu is
-// held.
+// checkDelay ends the delay of the first messages when it is over. Until then, it returns a channel for the next check.
+// mu is held.
 func (w writer) checkDelay() <-chan time.Time {
 	tx := w.tx
 	if !tx.delay.isOn() || tx.own != w.conn {
 		return nil
 	}
-	if rest := time.Until(tx.delay.until); rest > 0 {
-		w.out.timer.Reset(rest)
-		return w.out.timer.C
+	rest := tx.delay.advance(time.Now())
+	if !tx.delay.isHolding() {
+		tx.out.clearWaiting()
 	}
-	tx.delay = sendDelay{}
-	tx.out.clearWaiting()
-	return nil
+	if rest == 0 {
+		return nil
+	}
+	w.out.timer.Reset(rest)
+	return w.out.timer.C
 }
 
 // awaitWork waits for wakeWriter, for timeout, or until the connection is closed. It releases mu meanwhile.
