@@ -1,18 +1,10 @@
 package publisher
 
 import (
-	"context"
 	"fmt"
 
 	"vigil/internal/client"
 )
-
-// Subscriber is a *subscriber.Subscriber, for [From]. Other types cannot implement it.
-type Subscriber interface {
-	client.Sharer
-	Close() error
-	Drain(context.Context) error
-}
 
 // From returns a Publisher that sends on the connection of sub, a *subscriber.Subscriber. The two are then one client:
 //

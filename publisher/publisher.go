@@ -47,10 +47,12 @@ type Publisher struct {
 	headers sync.Pool // buffers (*[]byte) in which header blocks are encoded
 }
 
-// Msg is a message to publish, a received reply, or one of Event.AtRisk. It has the fields Subject, Reply (the
-// subject for a reply, empty if none is expected), Header (may be nil) and Data. The method Message of a
-// subscriber.Msg returns it as a Msg.
-type Msg = connection.Message
+// Subscriber is a *subscriber.Subscriber, for [From]. Other types cannot implement it.
+type Subscriber interface {
+	client.Sharer
+	Close() error
+	Drain(context.Context) error
+}
 
 // Connect connects to a broker and returns when the connection is established. After that, the Publisher reconnects
 // until it is closed. ctx limits only this call.

@@ -46,14 +46,6 @@ func newReceiverCheck(p *Publisher) *receiverCheck {
 // wakeUp makes run check what is due.
 func (c *receiverCheck) wakeUp() { signal(c.wake) }
 
-// signal puts a token into ch, which has a buffer of one. If there is a token already, it does nothing.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // awaitChange waits until there may be space in the tracker, or until another message was received. The caller holds
 // mu; awaitChange unlocks it while it waits.
 func (c *receiverCheck) awaitChange(ctx context.Context) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"sync"
 
 	"vigil/internal/client"
 	"vigil/internal/client/clienterr"
@@ -13,12 +12,6 @@ import (
 // ErrTooManyReplies: the replies to one request arrived faster than the loop over Replies read them. The queue holds
 // 65,536 replies or 64 MiB. Later replies are lost.
 var ErrTooManyReplies = errors.New("the queue of replies was full, and some were dropped; read them faster")
-
-// Limits for the replies that are queued for one loop.
-const (
-	maxReplies    = 65536
-	maxReplyBytes = 64 << 20
-)
 
 // Replies sends a request as RequestMsg does, and returns an iterator over all replies, in the order in which they
 // arrive. The request is sent when a range loop over the iterator starts. A second range loop sends it again.
@@ -83,49 +76,4 @@ func (p *Publisher) nextReply(ctx context.Context, q *replyQueue) (answer, error
 		}
 		return answer{}, p.client.Err()
 	}
-}
-
-// replyQueue holds the replies that the loop has not taken yet.
-type replyQueue struct {
-	ready chan struct{} // holds a token when there is a new reply, or overflowed is set
-
-	mu sync.Mutex
-
-	// Guarded by mu.
-	queued     []answer
-	bytes      int
-	overflowed bool // a reply did not fit into the queue; since then, all replies are dropped
-}
-
-func newReplyQueue() *replyQueue { return &replyQueue{ready: make(chan struct{}, 1)} }
-
-// add queues a reply, and reports whether there was space for it.
-func (q *replyQueue) add(a answer) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	isTooLarge := len(q.queued) > 0 && q.bytes+a.size > maxReplyBytes // one reply always fits
-	if len(q.queued) == maxReplies || isTooLarge {
-		q.overflowed = true
-	}
-	if !q.overflowed {
-		q.queued, q.bytes = append(q.queued, a), q.bytes+a.size
-	}
-	signal(q.ready)
-	return !q.overflowed
-}
-
-// take removes and returns the oldest reply. If the queue is empty, overflowed reports whether later replies were lost.
-func (q *replyQueue) take() (a answer, ok, overflowed bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.queued) == 0 {
-		return answer{}, false, q.overflowed
-	}
-	a = q.queued[0]
-	q.queued[0] = answer{}
-	if q.queued = q.queued[1:]; len(q.queued) == 0 {
-		q.queued = nil // frees the memory of a long queue
-	}
-	q.bytes -= a.size
-	return a, true, false
 }

@@ -40,16 +40,6 @@ type openRequest struct {
 	replies *replyQueue   // gets all replies; nil except for Replies
 }
 
-// answer is the result of a request: a reply or an error.
-type answer struct {
-	msg  *Msg
-	err  error
-	size int // approximate memory in bytes
-}
-
-// answerOverhead is the memory of an answer in addition to the received bytes.
-const answerOverhead = 256
-
 // Request sends data to subject, and returns the first reply. If there are no subscribers, it returns
 // ErrNoResponders at once. If ctx ends first, it returns the error of ctx. Give ctx a deadline: a subscriber may
 // never reply.

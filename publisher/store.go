@@ -16,12 +16,6 @@ import (
 	"vigil/internal/wait"
 )
 
-// Stored is the place of a message in a stream.
-type Stored struct {
-	Stream   string
-	Sequence uint64 // number of the message in the stream, from 1
-}
-
 // Times for Store, which sends a message again if no answer arrives.
 const (
 	storeTimeout   = 2 * time.Second        // for the answer to the first attempt, without the time on the link
