@@ -86,6 +86,45 @@ func (s *session) closeClient() {
 	s.client.closeWrite()
 }
 
+// startCutoff is called when the client's messages may no longer reach the server. writeErr is the error of a write to
+// the server, or nil. Only the first call counts.
+func (s *session) startCutoff(writeErr error) {
+	if s.cutoff.hasFailed.Swap(true) {
+		return
+	}
+	pause := func(d time.Duration) error { return wait.For(s.cutoff.ctx, d) }
+	// Owned by the session. Ends with the client's data.
+	go func() {
+		err := awaitCutoff(pause, s.mayResetClient)
+		if err == nil {
+			s.resetClient(writeErr)
+		}
+	}()
+}
+
+// mayResetClient reports whether a reset does less harm than a socket that still accepts writes.
+func (s *session) mayResetClient() bool {
+	switch {
+	case s.cutoff.hasLostInput.Load(): // a closed socket of its server would send a reset, too
+		return true
+	case s.needsSocketForHang():
+		return false
+	case s.client.unconfirmed() == 0:
+		return s.client.hasSentAll.Load()
+	case s.proxy.shutdown.hasBegun(): // a stop waits for the proof that the client has read its messages
+		return false
+	}
+	// Linux keeps acknowledged data readable after a reset. Other systems may discard it.
+	return liveness.TCPInfo(s.client.Conn, s.client.Activity).Known && s.client.hasAckedAll()
+}
+
+// needsSocketForHang reports whether the client is a subscriber that hangs, or that has never published. After a reset,
+// the health checks could not distinguish its hang from the end of its program.
+func (s *session) needsSocketForHang() bool {
+	hasPublished := s.server.evidence().hasMessages
+	return s.interest().hasSubs && (!hasPublished || s.proxy.status.hasHungAtLoss(s))
+}
+
 // resetClient makes the client's writes fail. writeErr is the error of a write to the server, or nil.
 func (s *session) resetClient(writeErr error) {
 	if writeErr != nil { // relayServer may not have seen the loss

@@ -24,10 +24,10 @@ func (s *session) relayClient(r *relay) error {
 		s.proxy.status.sent.add(messages)
 		if err != nil {
 			s.startLinger() // relayServer may wait for the client, and cannot see that the server is gone
-			s.cutoff.fail()
+			s.startCutoff(err)
 		}
-		if messages.Messages > 0 && s.lingers.Load() {
-			s.cutoff.schedule(func() { s.resetClient(err) })
+		if messages.Messages > 0 && s.cutoff.hasFailed.Load() {
+			s.cutoff.hasLostInput.Store(true)
 		}
 		if !s.server.spool.isLeft.Load() { // otherwise a client that ignores the FIN would never reconnect
 			s.extendLinger(err)

@@ -117,7 +117,10 @@ func (p *peer) closeWrite() {
 
 // hasReadAll is called after the peer's FIN. With unread data, the peer would have sent a reset. But it may have closed
 // before the last data arrived.
-func (p *peer) hasReadAll() bool { return p.hasSentAll.Load() && !liveness.HasDataBeforeFIN(p.Conn) }
+func (p *peer) hasReadAll() bool { return p.hasAckedAll() }
+
+// hasAckedAll reports whether the output has ended, and the peer's kernel has all of it.
+func (p *peer) hasAckedAll() bool { return p.hasSentAll.Load() && !liveness.HasDataBeforeFIN(p.Conn) }
 
 // reset closes the connection, so that the peer's next write fails.
 func (p *peer) reset() { _ = liveness.Reset(p.Conn) } // if this reset is lost, that write causes another

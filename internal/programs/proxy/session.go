@@ -87,6 +87,7 @@ func newSession(p *Proxy, nc net.Conn) *session {
 	s := &session{proxy: p, client: newPeer(nc), began: time.Now(), slowLogin: make(chan struct{}), lameDuck: make(chan struct{}, 1)}
 	s.subs.added = make(chan struct{}, 1)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.cutoff.ctx, s.cutoff.stop = context.WithCancel(context.Background())
 	s.identity.Store(&identity{host: hostOf(ipOf(nc.RemoteAddr()))})
 	var endLogin context.CancelFunc
 	s.loggingIn, endLogin = context.WithCancel(s.ctx)
@@ -184,8 +185,8 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 	isRefused := s.refuse(e.clientErr) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
 	if isRefused || e.clientErr == errNoMemory {
-		s.cutoff.fail()
-		s.cutoff.schedule(s.client.reset)
+		s.cutoff.hasLostInput.Store(true)
+		s.startCutoff(nil)
 		s.discardInput()
 	}
 	s.cutoff.stop()
@@ -286,7 +287,7 @@ func (s *session) end(loss *connection.Loss) *failedLogin {
 	}
 	s.startLinger()
 	if loss != nil {
-		s.cutoff.fail()
+		s.startCutoff(nil)
 	}
 	login := s.proxy.status.end(s, loss)
 	if login != nil && login.blamesServer() {

@@ -196,6 +196,14 @@ func (st *status) hang(s *session, since time.Time) {
 	})
 }
 
+// hasHungAtLoss reports whether the client was hanging when its session ended with a loss.
+func (st *status) hasHungAtLoss(s *session) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	c := st.lost[s]
+	return c != nil && c.hangs()
+}
+
 // hangAfterLoss is hang for a session that has ended. It returns false if the client has only left an old socket open.
 func (st *status) hangAfterLoss(s *session, since time.Time) bool {
 	st.mu.Lock()

@@ -16,15 +16,15 @@ import (
 // These clients have no background reader.
 
 func TestWriteFailsAfterALoss(t *testing.T) {
-	for _, pause := range []time.Duration{0, 5 * time.Second} {
+	for operations, pause := range map[string]time.Duration{"": 0, "SUB a 1\r\n": 5 * time.Second} {
 		inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
-			client, server := s.login(t, p)
+			client, server := s.loginWith(t, p, operations)
 			p.awaitClients(t, 1)
 			server.Close()
 			lost := p.events.Next(t, connection.EventLost)
 			time.Sleep(pause)
 			testenv.Must(t, client.Send(pub("a", 1))) // a closed socket takes one write, too
-			time.Sleep(time.Until(lost.At.Add(3 * time.Second)))
+			time.Sleep(max(time.Until(lost.At.Add(3*time.Second)), maxDeadWrites/cutoffSteps))
 			synctest.Wait()
 			if err := client.Send(pub("a", 1)); err == nil {
 				t.Errorf("a write succeeds %v after the loss", time.Since(lost.At))
@@ -32,6 +32,44 @@ func TestWriteFailsAfterALoss(t *testing.T) {
 			p.awaitLog(t, "1 published message may not have reached a server")
 		})
 	}
+}
+
+func TestFirstWriteFailsAfterALoss(t *testing.T) {
+	for _, operations := range []string{"", pub("a", 1), "SUB a 1\r\n" + pub("a", 1)} {
+		inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+			client, server := s.loginWith(t, p, operations)
+			p.awaitClients(t, 1)
+			server.Close()
+			time.Sleep(3 * time.Second)
+			if err := client.Send(pub("a", 1)); err == nil {
+				t.Errorf("after %q: the write succeeds", operations)
+			}
+		})
+	}
+}
+
+func TestHangOfAWorkerOutlastsALoss(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		_, server := s.loginWith(t, p, "SUB a 1\r\n"+pub("a", 1))
+		p.awaitLog(t, "does not answer PINGs")
+		server.Close()
+		time.Sleep(2 * forgetAfter)
+		p.awaitReady(t, http.StatusServiceUnavailable, "program hangs")
+	})
+}
+
+func TestStallOfTheProxyDoesNotCountForTheCutoff(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		stallEnd := time.Now().Add(time.Minute)
+		pause := func(d time.Duration) error {
+			time.Sleep(max(d, time.Until(stallEnd)))
+			return nil
+		}
+		testenv.Must(t, awaitCutoff(pause, func() bool { return true }))
+		if left := time.Since(stallEnd); left < maxDeadWrites*9/10 || left > maxDeadWrites {
+			t.Errorf("the reset comes %v after the stall", left)
+		}
+	})
 }
 
 func TestOnlyASubscriberHangs(t *testing.T) {
