@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/transport"
 )
 
 // Shutdown stops the broker in order, and waits until it has stopped. The broker handles no more input. It writes the
-// queued output of all connections, half-closes them, and waits until their peers have closed them, too. It waits 3 s for
-// a peer that does not read, up to 8 s for one that still receives, and 0.1 s for an idle one. Then it drops the rest of
+// queued output of all connections, half-closes them, and waits until their peers have closed them, too. It waits 3.5 s for
+// a peer, up to 8 s if it has received 8 MiB by then and continues, and 0.1 s if it is idle. Then it drops the rest of
 // the output, and logs a warning. If ctx has a deadline, these waits end up to 0.5 s before it, so that a peer does not
 // make Shutdown fail.
 //
@@ -28,12 +29,14 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 			b.monitorServer.Stop()
 		}
 		b.clients.closeAll()
-		closeLate := time.AfterFunc(closing.MaxStopWait, b.clients.abortAll) // for a read loop that is blocked in a write
+		endLimits := b.limitReadLoops()
+		closeLate := time.AfterFunc(closing.MaxStopWait, b.clients.abortAll) // for a wait that has begun late
 		// This goroutine ends when all clients and the other goroutines have ended. They will
 		// end, because their connections are being closed.
 		go func() {
 			b.clientWG.Wait()
 			closeLate.Stop()
+			endLimits()
 			b.stopPolling()
 			b.wg.Wait()
 			b.closePoller()
@@ -44,6 +47,22 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 		}()
 	}
 	return b.awaitStop(ctx)
+}
+
+// limitReadLoops begins the wait for the clients whose read loop can block in a write, such as that of a WebSocket pong.
+// Such a loop would begin its own wait late, or never. The caller calls end when all clients have ended.
+func (b *Broker) limitReadLoops() (end func()) {
+	var ends []func()
+	for _, c := range b.clients.all() {
+		if _, canBlock := c.conn.(*transport.Plain); canBlock {
+			ends = append(ends, c.limitStopWait(closing.StopWait{MayGetOutput: true}))
+		}
+	}
+	return func() {
+		for _, endWait := range ends {
+			endWait()
+		}
+	}
 }
 
 // awaitStop waits until the broker has stopped. It ends the waits for peers if ctx has no more time for them.

@@ -337,7 +337,7 @@ func (c *client) flushAndClose(linger bool) {
 		// The input has no limit, because the client may answer each message that it still reads.
 		linger, timeout, maxInput = true, closing.MaxStopWait, math.MaxInt64
 		c.Out.Settle() // staged messages may be confirmed, too
-		endWait := c.limitStopWait()
+		endWait := c.limitStopWait(closing.StopWait{})
 		defer endWait()
 	}
 	deadline := time.Now().Add(timeout)
@@ -360,13 +360,12 @@ func (c *client) flushAndClose(linger bool) {
 	c.closeAndDiscard()
 }
 
-// limitStopWait closes the connection when its closing.StopWait is over, or when the stop is aborted. That also ends a
+// limitStopWait closes the connection when wait is over, or when the stop is aborted. That also ends a
 // blocked write. The caller calls end when it has closed the connection itself.
-func (c *client) limitStopWait() (end func()) {
+func (c *client) limitStopWait(wait closing.StopWait) (end func()) {
 	waiting, cancel := context.WithCancel(c.broker.clients.aborted)
 	var closed sync.Once
 	keepOpen := context.AfterFunc(waiting, func() { closed.Do(c.closeAndDiscard) })
-	var wait closing.StopWait
 	var step func()
 	step = func() {
 		next := wait.Step(closing.Output{Queued: c.Out.PendingBytes(), HadMessages: c.Traffic().OutMsgs > 0, TCP: c.conn.TCP()})

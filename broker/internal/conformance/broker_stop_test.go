@@ -140,7 +140,7 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 		wantWarnings  int
 	}{
 		"idle":                {false, time.Hour, 100 * time.Millisecond, 0},
-		"backlog":             {true, time.Hour, 3 * time.Second, 3},
+		"backlog":             {true, time.Hour, 3500 * time.Millisecond, 3},
 		"short context":       {true, time.Second / 2, time.Second / 4, 3},
 		"context of 3 s":      {true, 3 * time.Second, 2500 * time.Millisecond, 3},
 		"idle, short context": {false, 50 * time.Millisecond, 25 * time.Millisecond, 0},
@@ -168,6 +168,35 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 	}
 }
 
+// blockingListener's connections ignore the read deadline, like a WebSocket whose read waits to write a pong.
+type blockingListener struct{ net.Listener }
+
+func (l blockingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return blockingConn{conn}, err
+}
+
+type blockingConn struct{ net.Conn }
+
+func (blockingConn) SetReadDeadline(time.Time) error { return nil }
+
+func TestStopWithABlockedReadLoop(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		l, err := network.Listen(memAddress)
+		testenv.Must(t, err)
+		b := start(t, broker.Config{Listener: blockingListener{l}})
+		conn, err := network.DialContext(t.Context(), "tcp", memAddress)
+		testenv.Must(t, err)
+		greet(t, conn, "SUB a 1\r\n")
+		begun := time.Now()
+		testenv.Must(t, b.Shutdown(t.Context()))
+		if took := time.Since(begun); took != 3500*time.Millisecond {
+			t.Errorf("stopped after %v, want 3.5s", took)
+		}
+	})
+}
+
 func TestCancelEndsTheStop(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		b, _, _ := startWithSubscribers(t, 1)
@@ -190,7 +219,7 @@ func TestLameDuckWaitsForASlowSubscriber(t *testing.T) {
 		publishBacklog(t, b)
 		go b.LameDuck(t.Context()) // the broker's cleanup waits for the stop
 		subs[0].readBacklog(func() {
-			time.Sleep(250 * time.Millisecond)
+			time.Sleep(170 * time.Millisecond) // 3.4 s in total
 			testenv.Must(t, subs[0].Send("PING\r\n"))
 		})
 	})
