@@ -117,13 +117,24 @@ func (c *conn) received(d Direction, data []byte, err error) {
 		if d == ToBroker && c.state != stateClosed {
 			c.rec.clientClosed = now
 			c.proxy.logEvent(c.rec, "closed its connection%s", c.rec.sinceLastByte(now))
-			if c.state != stateOpen {
-				c.closeLocked()
-			}
+			c.answerFINLocked()
 		}
 		c.proxy.notifyLocked()
 	}
 	c.cond.Broadcast()
+}
+
+// answerFINLocked closes a connection that has no broker any more. After a crash, a FIN would show a client that has only
+// half-closed that its last messages were read.
+func (c *conn) answerFINLocked() {
+	switch c.state {
+	case stateOpen:
+	case stateClosing:
+		c.closeLocked()
+	default:
+		resetConn(c.client)
+		c.closeLocked()
+	}
 }
 
 // forwardLoop writes the data of one direction to dst until the connection ends. t parses that data.
