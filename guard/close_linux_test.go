@@ -88,9 +88,10 @@ func TestIdleConnectionClosesFully(t *testing.T) {
 	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
 		nc, _, c := owingPong(t, hasTLS)
 		nc.Close()
-		if _, err := liveness.Below(c).Write(make([]byte, 8<<20)); err == nil {
-			t.Error("the socket is still open")
-		}
+		testenv.Eventually(t, "the end of the socket, after the time for a PONG", func() bool {
+			_, err := liveness.Below(c).Write([]byte{0})
+			return err != nil
+		})
 	})
 }
 

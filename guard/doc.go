@@ -74,8 +74,8 @@
 // The guard leaves a paused server with a half-close. If that server continues within 2 minutes,
 // and before Conn.Close, it still reads what was sent to it. Those messages arrive late, after
 // newer ones. Every other silent server gets a reset, and the messages in the socket are discarded.
-// Without Linux's TCP_INFO, that includes a paused one. A socket that your dialer hides can only be
-// closed.
+// Without Linux's TCP_INFO, that includes a paused one. A connection of your dialer needs the methods
+// CloseWrite and SetLinger, or NetConn. Otherwise it can only be closed.
 //
 // # Blocked writes
 //
@@ -114,12 +114,12 @@
 // is full, the guard tries that for up to nats.FlusherTimeout, or 2 s if the server's machine seems
 // to be gone.
 //
-// If no PING of the guard has confirmed the last published messages, Close then half-closes the
+// If no PONG has confirmed the last published messages, Close then half-closes the
 // socket, and waits until the server has read them. That usually takes one round trip. On a closed
 // socket, a PONG would cause a reset, which discards the messages. The wait ends after a second
 // without progress, unless the server is paused and owes a PONG. An idle connection closes at once.
-// The guard does not see the PONG of your own Conn.Flush. So a Close right after it waits, too, and
-// counts the flushed messages if the server fails in between.
+// So does one after Conn.Flush, unless the guard has missed that PONG: while nats.go held its lock,
+// or with a nats.FlusherTimeout of 0.
 //
 // Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
 // is called after that wait. The event Closed counts the messages that may be lost in Unconfirmed.
@@ -133,8 +133,9 @@
 // Conn.ForceReconnect half-closes in the same way. It waits at most 2 s, and only 200 ms without
 // progress. Only Linux shows progress and pauses.
 //
-// On Windows, and if your dialer hides the socket, there is no half-close. Close waits two round
-// trips for a PONG, and Closed counts messages only if the server is late. Call Conn.Flush there.
+// Without TLS or a WebSocket, the connection of your dialer needs the method CloseWrite or NetConn.
+// Otherwise the server cannot confirm the end, and Closed counts all messages after the last PONG.
+// Without TCP_INFO, a server that closes during the last 10 ms of the wait seems to have read all.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

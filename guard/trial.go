@@ -43,7 +43,8 @@ func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
 	defer socket.Close()
 	stopClosing := context.AfterFunc(ctx, func() { socket.Close() })
 	defer stopClosing()
-	c := &trialConn{Conn: socket, login: l}
+	c := &trialConn{login: l}
+	c.Socket = liveness.Socket{Conn: socket, Activity: liveness.NewActivity(time.Now())}
 	o := l.guard.reconnectOptions(l.target.Target)
 	o.CustomDialer = c
 	o.Timeout = lines.MaxSearch
@@ -64,7 +65,7 @@ func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
 
 // trialConn is the transport of a trial login, and the nats.CustomDialer that returns it.
 type trialConn struct {
-	net.Conn
+	liveness.Socket
 	login *trialLogin
 
 	closeOnce sync.Once
@@ -79,7 +80,7 @@ func (c *trialConn) SkipTLSHandshake() bool { return c.login.guard.hooks.dialerD
 
 // Read records whether the server answers.
 func (c *trialConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.Socket.Read(b)
 	if n > 0 && !c.login.hasAnswer.Load() {
 		c.login.hasAnswer.Store(true)
 		c.login.onAnswer()
@@ -92,7 +93,7 @@ func (c *trialConn) Read(b []byte) (int, error) {
 
 // Close closes only the direction to the server.
 func (c *trialConn) Close() error {
-	c.closeOnce.Do(func() { c.drain = liveness.HalfClose(c.Conn) })
+	c.closeOnce.Do(func() { c.drain = liveness.HalfClose(c.Conn, c.Activity) })
 	return nil
 }
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -167,48 +166,31 @@ func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Unlock()
 	c.end(loss, func() {
 		if hasOnlyCopy && c.out.exit.MayBePaused() {
-			c.core.goUntilClosed(liveness.HalfClose(c.nc))
+			c.core.goUntilClosed(liveness.HalfClose(c.nc, c.Activity))
 		}
 	})
 }
 
-// finish closes a connection because the client is closing. A working one that still expects an answer is only
-// half-closed. On a closed socket, a PONG would cause a reset, which discards the messages that the server has not read.
+// finish closes a connection because the client is closing. Close has done its waiting, for a PONG.
 func (c *conn) finish() {
 	c.core.mu.Lock()
-	limit := lingerTime(c.describeClosing(), c.tracker.unconfirmed())
+	state := c.describeClosing()
 	c.core.mu.Unlock()
 	c.end(&connection.Loss{Cause: connection.CauseUser, Err: connection.ErrClosed}, func() {
-		if limit == 0 {
-			return
-		}
-		drain := liveness.HalfClose(c.nc)
-		// May outlive Close, which has done its waiting. Ends when the server closes the socket, or after limit.
-		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), limit)
-			defer cancel()
-			drain(ctx)
-		}()
+		liveness.Finish(c.nc, c.Activity, state, liveness.CloseWait{})
 	})
-}
-
-// lingerTime returns how long a connection may stay half-closed after Close.
-func lingerTime(state liveness.Closing, unconfirmed connection.Tally) time.Duration {
-	const lastPong = 200 * time.Millisecond // only the reason in the server's log depends on it
-	switch {
-	case state.Stale != nil:
-		return 0
-	case unconfirmed.Messages > 0:
-		return liveness.MaxCloseWait
-	case !state.Asked.IsZero():
-		return state.RTT + lastPong
-	}
-	return 0
 }
 
 // describeClosing returns the facts for the end of the client. mu is held.
 func (c *conn) describeClosing() liveness.Closing {
-	return liveness.Closing{Stale: c.stale.Load(), Asked: c.tracker.oldestPingAt(), RTT: c.tracker.path.MinRTT, TCP: c.TCP()}
+	return liveness.Closing{
+		Stale:          c.stale.Load(),
+		Asked:          c.tracker.oldestPingAt(),
+		RTT:            c.tracker.path.MinRTT,
+		TCP:            c.TCP(),
+		HasUnconfirmed: c.tracker.unconfirmed().Messages > 0,
+		MayResend:      true,
+	}
 }
 
 // end closes the connection, unless it is closed. If the socket needs no reset, linger may half-close it first.
@@ -227,10 +209,7 @@ func (c *conn) end(loss *connection.Loss, linger func()) {
 		} else {
 			linger()
 		}
-		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
-		// block because the socket is full. Errors do not matter here.
-		liveness.Below(c.nc).Close()
-		c.nc.Close()
+		liveness.Close(c.nc, c.Activity)
 	})
 }
 

@@ -29,6 +29,9 @@
 //	Conn.bw, and its bufs
 //	  for:      sending buffered messages on the next connection
 //	  without:  up to 32 KiB are lost with a connection, as without the guard
+//	Conn.pongs
+//	  for:      seeing that the program's own Flush has confirmed its messages
+//	  without:  Close waits for them again, and counts them if the server fails in between
 //	Subscription.mu, Subscription.dropped (of an ordinary subscription)
 //	  for:      the number of dropped messages after the subscription has ended
 //	  without:  Stats.Dropped may lack its last drops, and guard.Subscription.Dropped is 0 then

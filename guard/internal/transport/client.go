@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
+	"vigil/guard/internal/natsprivate"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 )
@@ -39,6 +40,7 @@ type Client struct {
 	beginClose func() time.Time
 
 	nc               atomic.Pointer[nats.Conn]
+	flushes          atomic.Pointer[natsprivate.Flushes] // set after nc; may stay nil
 	draining, closed signal
 	confirmed        atomic.Pointer[connection.Tally] // nats.go's count at the last PONG or loss
 
@@ -80,6 +82,7 @@ func (c *Client) program() *Client { return cmp.Or(c.cfg.Program, c) }
 func (c *Client) SetConn(nc *nats.Conn) {
 	previous := c.nc.Swap(nc)
 	if previous == nil {
+		c.flushes.Store(natsprivate.FlushesOf(nc))
 		close(c.hasConn)
 	}
 }

@@ -129,63 +129,45 @@ func (c *Conn) awaitReplies(deadline time.Time) connection.Tally {
 
 // waitBeforeReport returns true if the program ends a working transport, and the host may report
 // that as a loss. The host should then count only the messages that the server has not read.
-func (c *Conn) waitBeforeReport(loss *connection.Loss) (wait lingerWait, ok bool) {
+func (c *Conn) waitBeforeReport(loss *connection.Loss) (wait liveness.CloseWait, ok bool) {
 	now := time.Now()
 	switch {
 	case !errors.Is(loss, ErrClosedByNATS):
 		return wait, false
 	case !c.client.HasCloseSignal(): // right after Connect, this is probably Close
-		return waitOfClose(now.Add(liveness.MaxCloseWait)), true
+		return liveness.WaitOfClose(now.Add(liveness.MaxCloseWait)), true
 	case c.client.IsClosed():
 		return wait, false
 	}
 	// After an error, nats.go changes its status before it closes the transport. ForceReconnect
 	// does it afterwards.
-	return waitOfReconnect(now), natsprivate.IsConnectedLocked(c.client.Conn())
+	return liveness.WaitOfReconnect(now), natsprivate.IsConnectedLocked(c.client.Conn())
 }
 
-// linger half-closes the socket if the server may still have published messages to read, and waits
-// for it. On a closed socket, the PONG for a PING of the guard would cause a reset, which discards
-// them. nats.go must hold its lock, or be closed.
-func (c *Conn) linger(wait lingerWait) {
-	state := c.closing()
-	if !c.mayHaveUnreadMessages() || isCutOff(state, time.Now()) {
-		return
-	}
+// linger ends the socket, and waits if the server may still have published messages to read.
+// nats.go must hold its lock, or be closed.
+func (c *Conn) linger(wait liveness.CloseWait) {
+	c.confirmFlushed()
 	// With TLS or a WebSocket, a FIN may be the answer to nats.go's last data.
 	if c.IsPlain() && liveness.HasPeerClosed(c.Conn) {
 		return
 	}
-	socket, err := liveness.NewHalfClosed(c.Conn)
-	if err != nil {
-		c.lingerWithoutSocket(wait, state)
-		return
-	}
-	isRead := wait.drain(socket, state)
-	c.end.isUnread = !isRead
+	state := c.closing()
+	isRead := liveness.Finish(c.Conn, c.Activity, state, wait)
+	c.end.isUnread = state.HasUnconfirmed && !isRead
 	if isRead {
 		c.confirmAll()
 	}
 }
 
-// lingerWithoutSocket is for Windows, and for a socket that a dialer hides. It can only give a PONG
-// the time to arrive, and assumes that a server that is not late gets all messages.
-func (c *Conn) lingerWithoutSocket(wait lingerWait, state liveness.Closing) {
-	if !wait.isFinal || state.IsLate(time.Now()) {
-		return
-	}
-	if c.client.IsClosed() && expectsPong(state) {
-		time.Sleep(2 * state.RTT)
-	}
-	c.confirmAll()
-}
-
 func (c *Conn) closing() liveness.Closing {
 	return liveness.Closing{
-		Stale: c.StaleLoss(),
-		Asked: c.pings.summary().asked,
-		RTT:   c.IdleRTT(),
-		TCP:   c.TCP(),
+		Stale:          c.StaleLoss(),
+		Asked:          c.pings.summary().asked,
+		RTT:            c.IdleRTT(),
+		TCP:            c.TCP(),
+		HasUnconfirmed: c.mayHaveUnreadMessages(),
+		HasSentEnd:     !c.IsPlain(),
 	}
 }
 
@@ -197,6 +179,18 @@ func (c *Conn) mayHaveUnreadMessages() bool {
 		return c.Unconfirmed().Bytes > 0
 	}
 	return c.client.pendingLocked().Messages > 0
+}
+
+// confirmFlushed applies the program's last Flush. nats.go must hold its lock, or be closed.
+func (c *Conn) confirmFlushed() {
+	flushed := c.pings.flushes.confirmed.Load()
+	if flushed == nil || flushed.Messages <= c.client.confirmed.Load().Messages {
+		return
+	}
+	c.client.confirmed.Store(flushed)
+	if c.client.pendingLocked().Messages == 0 {
+		c.confirmAll()
+	}
 }
 
 // confirmAll is called when the server has read all that the socket has accepted.

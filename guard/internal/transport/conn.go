@@ -117,6 +117,7 @@ func (c *Conn) read(b []byte) (int, error) {
 		c.readAhead = c.readAhead[n:]
 		return n, nil
 	}
+	c.pings.flushes.beforeRead(c.client)
 	n, err := c.Socket.Read(b)
 	if n > 0 {
 		return n, nil

@@ -96,7 +96,7 @@ func (c *Conn) End(loss *connection.Loss) {
 		}
 		if wait, ok := c.waitBeforeReport(e.Loss); ok {
 			c.linger(wait)
-			c.closeFully()
+			liveness.Close(c.Conn, c.Activity)
 			c.host.OnEnd(c, e)
 			return
 		}
@@ -175,18 +175,11 @@ func (c *Conn) closeSocket(exit takeback.Exit) {
 	program := c.client.program()
 	switch {
 	case c.client.IsClosed():
-		c.linger(waitOfClose(c.client.beginClose()))
+		c.linger(liveness.WaitOfClose(c.client.beginClose()))
 	case exit.MayBePaused():
-		program.goUntilDone(liveness.HalfClose(c.Conn))
+		program.goUntilDone(liveness.HalfClose(c.Conn, c.Activity))
 	case exit.MustReset():
 		program.goUntilDone(liveness.Reset(c.Conn))
 	}
-	c.closeFully()
-}
-
-func (c *Conn) closeFully() {
-	// Close the socket first. If the program's dialer has returned a TLS connection, its Close
-	// sends an alert, and could block because the socket is full.
-	liveness.Below(c.Conn).Close()
-	c.Conn.Close()
+	liveness.Close(c.Conn, c.Activity)
 }

@@ -38,6 +38,8 @@ func (p *ping) isWritten() bool { return p.end != 0 }
 
 // pingLog has the PINGs and PONGs of a transport.
 type pingLog struct {
+	flushes flushLog // needs no lock
+
 	mu sync.Mutex
 
 	// Guarded by mu.

@@ -73,6 +73,7 @@ func errCutWrite(written, total int) error {
 // write, nats.go calls it with the zero time.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.out.sentBefore.Store(c.Activity.Sent.Load())
+	c.pings.flushes.beforeWrite(c.client)
 	err := c.out.deadline.set(c.Conn, t)
 	if t.IsZero() { // the write may have left held data, and there may be no next write
 		c.startRelease()

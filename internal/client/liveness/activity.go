@@ -2,11 +2,14 @@ package liveness
 
 import (
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"vigil/internal/client/sockerr"
 )
 
-// Activity has what the reader and the writer of a connection report to its Watcher. It needs no lock.
+// Activity has what the reader and the writer of a connection report to its Watcher. The Watcher needs no lock.
 type Activity struct {
 	Sent     atomic.Int64 // bytes written to the transport
 	Received atomic.Int64 // bytes read from it
@@ -24,6 +27,45 @@ type Activity struct {
 	mayHaveOldData atomic.Bool
 
 	routesLagSince atomic.Pointer[time.Time] // nil until the first silence
+
+	handOver
+}
+
+// handOver passes a connection from its reader and its writer to HalfClose or Finish.
+type handOver struct {
+	isHalfClosed atomic.Bool
+
+	reading  sync.Mutex // held during a Read of the transport
+	wasReset bool       // only one Read reports a reset, and later ones get io.EOF; guarded by reading
+}
+
+func (h *handOver) read(nc net.Conn, b []byte) (int, error) {
+	h.reading.Lock()
+	defer h.reading.Unlock()
+	if h.isHalfClosed.Load() {
+		return 0, net.ErrClosed
+	}
+	n, err := nc.Read(b)
+	if err != nil && sockerr.IsReset(err) {
+		h.wasReset = true
+	}
+	return n, h.errorFor(err)
+}
+
+func (h *handOver) write(nc net.Conn, b []byte) (int, error) {
+	if h.isHalfClosed.Load() {
+		return 0, net.ErrClosed
+	}
+	n, err := nc.Write(b)
+	return n, h.errorFor(err)
+}
+
+// errorFor hides the timeout with which a half-close interrupts a call. The caller would try again.
+func (h *handOver) errorFor(err error) error {
+	if err != nil && h.isHalfClosed.Load() {
+		return net.ErrClosed
+	}
+	return err
 }
 
 // NewActivity returns the Activity of a new connection. The time of the last data is now. Times are stored as durations
@@ -79,7 +121,7 @@ func (s *Socket) Read(b []byte) (int, error) {
 		began = time.Now()
 	}
 	a.InRead.Store(true)
-	n, err := s.Conn.Read(b)
+	n, err := a.read(s.Conn, b)
 	a.InRead.Store(false)
 	if n == 0 {
 		return n, err
@@ -104,7 +146,7 @@ func (s *Socket) Write(b []byte) (written int, err error) {
 		if !s.Activity.KnowsTCP() {
 			piece = piece[:min(len(piece), maxBlindWrite)]
 		}
-		n, err := s.Conn.Write(piece)
+		n, err := s.Activity.write(s.Conn, piece)
 		s.Activity.Sent.Add(int64(n))
 		written += n
 		if err != nil || written == len(b) {

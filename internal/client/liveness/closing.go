@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/moment"
 )
 
 // MaxCloseWait is how long Close waits for a paused server that has unconfirmed messages.
@@ -14,8 +15,14 @@ import (
 // end of the process closes the socket, too. Plain nats.go has no PING on its way, and would deliver them.
 const MaxCloseWait = 5 * time.Second
 
+// maxHalfClosed is how long a paused server has the time to read a connection that was left.
+const maxHalfClosed = 2 * time.Minute
+
 // latePong is how much longer than a round trip a PONG must take until Close suspects a pause.
 const latePong = 200 * time.Millisecond
+
+// rttNoise is how much the scheduling of both ends may add to a measured round trip.
+const rttNoise = 10 * time.Millisecond
 
 // Closing describes a connection that the program is closing.
 type Closing struct {
@@ -23,6 +30,44 @@ type Closing struct {
 	Asked time.Time        // since when a PING is unanswered, or zero
 	RTT   time.Duration    // without load
 	TCP   connection.TCPEvidence
+
+	HasUnconfirmed bool // the server may still have messages to read
+	MayResend      bool // Close returns their count as an error, so they must not arrive much later
+	HasSentEnd     bool // the server can see the end of its input: TLS or a WebSocket shows it even without a FIN
+}
+
+// Linger returns how long the socket may stay half-closed, or 0 for a full close. On a closed socket, a PONG would cause a
+// reset, which discards the messages that the server has not read.
+func (c Closing) Linger(now time.Time) time.Duration {
+	switch {
+	case c.isCutOff(now):
+		return 0
+	case c.HasUnconfirmed && !c.MayResend:
+		return maxHalfClosed
+	case c.Stale != nil:
+		return 0
+	case c.HasUnconfirmed:
+		return MaxCloseWait
+	case c.expectsPong(): // only the reason in the server's log depends on it
+		return c.RTT + latePong
+	}
+	return 0
+}
+
+// staysAfterWait reports whether the socket stays half-closed when Close returns. Without a PING on its way, a full close
+// loses no more than in nats.go, and no goroutine waits for a dead server.
+func (c Closing) staysAfterWait(now time.Time) bool { return c.expectsPong() && !c.isCutOff(now) }
+
+// mayAnswerEnd reports whether a FIN that arrives this long after our end can be the answer to it. An earlier one is from
+// a server that has closed for its own reasons. TCP_INFO shows exactly whether that has left data behind.
+func (c Closing) mayAnswerEnd(after time.Duration) bool {
+	return c.HasSentEnd && (c.TCP.Known || after >= c.RTT-rttNoise)
+}
+
+func (c Closing) expectsPong() bool { return c.Stale != nil || !c.Asked.IsZero() }
+
+func (c Closing) isCutOff(now time.Time) bool {
+	return c.TCP.Known && c.IsLate(now) && !c.LooksPaused(now)
 }
 
 // IsLate reports whether the server is late with a PONG.
@@ -38,4 +83,48 @@ func (c Closing) LooksPaused(now time.Time) bool {
 	isUnanswered := c.TCP.Unacked > 0 && c.TCP.Backoff > 0 && !c.TCP.ZeroWindow
 	isReachable := c.TCP.Known && !isUnanswered && !hasUnansweredRepeats(c.TCP)
 	return c.IsLate(now) && isReachable
+}
+
+// CloseWait limits the caller's wait for a server to read a half-closed socket. The zero value does not wait.
+type CloseWait struct {
+	deadline time.Time
+	silence  time.Duration // without progress, in addition to a round trip
+	isFinal  bool          // the process may exit next, so the wait includes a pause of the server
+}
+
+// WaitOfClose gives TCP the time to send a lost segment twice more.
+func WaitOfClose(deadline time.Time) CloseWait {
+	return CloseWait{deadline: deadline, silence: time.Second, isFinal: true}
+}
+
+// WaitOfReconnect is short: nats.go holds its lock, and the program may suspect a dead server.
+func WaitOfReconnect(now time.Time) CloseWait {
+	return CloseWait{deadline: now.Add(2 * time.Second), silence: 200 * time.Millisecond}
+}
+
+// limitedFor shortens a wait that can prove nothing. A server that cannot see the end never closes the socket, so it only
+// gets the time for its PONG.
+func (w CloseWait) limitedFor(state Closing, now time.Time) CloseWait {
+	switch {
+	case !state.HasUnconfirmed:
+		return CloseWait{}
+	case state.HasSentEnd:
+		return w
+	case !state.expectsPong():
+		return CloseWait{}
+	}
+	w.deadline = moment.Min(w.deadline, now.Add(2*state.RTT))
+	return w
+}
+
+func (w CloseWait) isOver(state Closing, progressAt, now time.Time) bool {
+	switch {
+	case !now.Before(w.deadline):
+		return true
+	case w.isFinal && state.LooksPaused(now):
+		return false
+	case state.Stale != nil: // the server may as well be dead
+		return true
+	}
+	return now.Sub(progressAt) > state.RTT+w.silence
 }

@@ -30,3 +30,33 @@ func TestLooksPausedBeforeTheLoss(t *testing.T) {
 		}
 	}
 }
+
+func TestLinger(t *testing.T) {
+	now := time.Unix(100, 0)
+	reachable := connection.TCPEvidence{Known: true}
+	silent := connection.TCPEvidence{Known: true, Unacked: 1, Backoff: 3, Retransmits: 3}
+	frozen := &connection.Loss{Cause: connection.CauseFrozen, TCP: reachable}
+	for name, tt := range map[string]struct {
+		state Closing
+		want  time.Duration
+	}{
+		"idle":                       {Closing{TCP: reachable}, 0},
+		"only a PONG":                {Closing{TCP: reachable, Asked: now, RTT: time.Second}, time.Second + latePong},
+		"messages":                   {Closing{TCP: reachable, HasUnconfirmed: true}, maxHalfClosed},
+		"messages to resend":         {Closing{TCP: reachable, HasUnconfirmed: true, MayResend: true}, MaxCloseWait},
+		"paused":                     {Closing{TCP: reachable, Stale: frozen, HasUnconfirmed: true}, maxHalfClosed},
+		"paused, messages to resend": {Closing{TCP: reachable, Stale: frozen, HasUnconfirmed: true, MayResend: true}, 0},
+		"cut off":                    {Closing{TCP: silent, Asked: now.Add(-time.Second), HasUnconfirmed: true}, 0},
+	} {
+		if got := tt.state.Linger(now); got != tt.want {
+			t.Errorf("%s: %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+func TestEarlyFINConfirmsNothing(t *testing.T) {
+	state := Closing{HasSentEnd: true, RTT: 40 * time.Millisecond}
+	if state.mayAnswerEnd(state.RTT/2) || !state.mayAnswerEnd(state.RTT) {
+		t.Error("without TCP_INFO, only a FIN after a round trip can be an answer")
+	}
+}

@@ -4,67 +4,114 @@ import (
 	"context"
 	"io"
 	"net"
-	"os"
 	"syscall"
 	"time"
-
-	"vigil/connection"
 )
 
-// maxHalfClosed is how long a paused server has the time to read a connection that was left.
-const maxHalfClosed = 2 * time.Minute
+// progressInterval is how often Finish reads the TCP_INFO of a half-closed socket.
+const progressInterval = 10 * time.Millisecond
 
-// HalfClose closes the socket below nc for its users: their Read and Write fail. The server sees only the end of its
-// input. After a full close, a paused server would get a reset when it continues, and discard the messages that it has not
-// read.
+// Close closes nc, unless it is half-closed.
+func Close(nc net.Conn, a *Activity) {
+	if !a.isHalfClosed.Load() {
+		closeFully(nc)
+	}
+}
+
+// closeFully closes the socket first. The Close of TLS sends an alert, and could block because the socket is full.
+func closeFully(nc net.Conn) {
+	Below(nc).Close()
+	nc.Close()
+}
+
+// HalfClose ends nc for its users: Read and Write of their Socket fail. The server sees only the end of its input. After
+// a full close, a paused server would get a reset when it continues, and discard the messages that it has not read.
 //
 // The caller must call drain, usually in a goroutine. It discards the server's data until the server closes the
-// connection, ctx ends, or 2 minutes are over. If nc has no descriptor, and on Windows, HalfClose closes it fully.
-func HalfClose(nc net.Conn) (drain func(ctx context.Context)) {
-	socket, err := NewHalfClosed(nc)
-	if err != nil {
-		Below(nc).Close()
+// connection, ctx ends, or 2 minutes are over. If nc has no method CloseWrite, HalfClose closes it fully.
+func HalfClose(nc net.Conn, a *Activity) (drain func(ctx context.Context)) {
+	socket := halfClose(nc, a)
+	if !socket.hasSentFIN {
+		closeFully(nc)
 		return func(context.Context) {}
 	}
-	return func(ctx context.Context) { socket.Drain(ctx) }
+	return func(ctx context.Context) { socket.drain(ctx, maxHalfClosed) }
 }
 
-// HalfClosed is the socket of HalfClose, for a caller that needs to know what becomes of its data.
-type HalfClosed struct{ socket keptSocket }
-
-// keptSocket is a closed connection with a second descriptor that is still open.
-type keptSocket struct {
-	net.Conn
-	file *os.File
-}
-
-func (s keptSocket) SyscallConn() (syscall.RawConn, error) { return s.file.SyscallConn() }
-
-// NewHalfClosed half-closes nc as HalfClose does. The caller must call Drain. After an error, nc is unchanged.
-func NewHalfClosed(nc net.Conn) (*HalfClosed, error) {
-	file, err := duplicate(nc)
-	if err != nil {
-		return nil, err
+// Finish ends a connection that the program has closed, as state.Linger decides. It reports whether the server has read all
+// data within the wait. A socket of the kernel can keep one goroutine after that.
+func Finish(nc net.Conn, a *Activity, state Closing, wait CloseWait) (isRead bool) {
+	began := time.Now()
+	linger := state.Linger(began)
+	if linger == 0 {
+		closeFully(nc)
+		return false
 	}
-	Below(nc).Close()
-	closeWrite(file)
-	return &HalfClosed{keptSocket{nc, file}}, nil
+	socket := halfClose(nc, a)
+	state.HasSentEnd = state.HasSentEnd || socket.hasSentFIN
+	wait = wait.limitedFor(state, began)
+	ctx, cancel := context.WithCancel(context.Background())
+	result := make(chan bool, 1)
+	go func() {
+		defer cancel()
+		result <- socket.drain(ctx, linger)
+	}()
+	progressAt := began
+	for !wait.isOver(state, progressAt, time.Now()) {
+		select {
+		case isRead := <-result:
+			return isRead && state.mayAnswerEnd(time.Since(began))
+		case <-time.After(progressInterval):
+		}
+		tcp := TCPInfo(nc, a)
+		if tcp.Acked > state.TCP.Acked {
+			progressAt = time.Now()
+		}
+		if tcp.Known { // not after drain, whose result follows
+			state.TCP = tcp
+		}
+	}
+	// A connection in memory may belong to testing/synctest, which allows no goroutine after its test.
+	_, isOfKernel := Below(nc).(syscall.Conn)
+	if !isOfKernel || !state.staysAfterWait(time.Now()) {
+		cancel()
+		closeFully(nc)
+	}
+	return false
 }
 
-// TCP returns the kernel's data about the socket, until Drain returns.
-func (h *HalfClosed) TCP() connection.TCPEvidence {
-	tcp, _ := readTCPInfo(h.socket, 0, 0)
-	return tcp
+// halfClosed is a connection that its reader and its writer have lost.
+type halfClosed struct {
+	nc         net.Conn
+	activity   *Activity
+	hasSentFIN bool
 }
 
-// Drain discards the peer's data until the peer closes the connection, ctx ends, or 2 minutes are over. Then it closes the
-// socket. It reports whether the peer has read all our data: with unread data, its close would be a reset.
-func (h *HalfClosed) Drain(ctx context.Context) (isRead bool) {
-	file := h.socket.file
-	ctx, cancel := context.WithTimeout(ctx, maxHalfClosed)
+func halfClose(nc net.Conn, a *Activity) halfClosed {
+	a.isHalfClosed.Store(true)
+	_ = nc.SetDeadline(time.Unix(1, 0)) // ends a blocked Read or Write
+	h := halfClosed{nc: nc, activity: a}
+	if socket, ok := Below(nc).(interface{ CloseWrite() error }); ok {
+		err := socket.CloseWrite()
+		h.hasSentFIN = err == nil
+	}
+	return h
+}
+
+// drain discards the server's data until the server closes the connection, ctx ends, or limit is over. Then it closes the
+// socket. It reports whether the server has read all our data: with unread data, its close would be a reset.
+func (h halfClosed) drain(ctx context.Context, limit time.Duration) (isRead bool) {
+	socket := Below(h.nc)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	defer file.Close()
-	defer context.AfterFunc(ctx, func() { file.Close() })()
-	_, err := io.Copy(io.Discard, file)
-	return err == nil && !HasDataBeforeFIN(h.socket)
+	defer closeFully(h.nc)
+	defer context.AfterFunc(ctx, func() { socket.Close() })()
+
+	h.activity.reading.Lock() // the former reader needs its deadline until it has returned
+	wasReset := h.activity.wasReset
+	_ = socket.SetReadDeadline(time.Time{})
+	h.activity.reading.Unlock()
+
+	_, err := io.Copy(io.Discard, socket)
+	return err == nil && ctx.Err() == nil && !wasReset && !HasDataBeforeFIN(socket)
 }
