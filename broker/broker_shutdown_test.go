@@ -22,7 +22,7 @@ import (
 // violation, being rejected, stuck with queued output, or connecting. TestMain checks that no
 // goroutine is left.
 func TestShutdownWithClientsOfAllKinds(t *testing.T) {
-	testenv.NeedAll(t) // it waits 3.5 s for the stuck client
+	testenv.NeedAll(t) // it waits 3 s for the stuck client
 	lingerLong(t)
 	b, err := Start(Config{Port: testenv.Port(t), MaxConnections: 4})
 	if err != nil {

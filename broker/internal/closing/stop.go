@@ -9,13 +9,10 @@ import (
 )
 
 const (
-	// MaxStopWait limits the wait for a peer that still reads. Docker kills a process 10 s after SIGTERM.
+	// MaxStopWait limits the wait for a peer that still receives output. Docker kills a process 10 s after SIGTERM.
 	MaxStopWait = 8 * time.Second
 	// minStopWait is how long any peer has to read its last messages. A frozen peer delays a stop by this time.
-	minStopWait = 3500 * time.Millisecond
-	// maxBuffered is more than the socket of a peer on a slow link holds. The kernel of a frozen peer acknowledges data,
-	// too, so only a larger amount shows that its program reads.
-	maxBuffered = 8 << 20
+	minStopWait = 3 * time.Second
 	// stopStep is the time between two checks for progress.
 	stopStep = time.Second
 	// idleStopWait is for a peer without messages to read. A PING that is on its way then causes no reset.
@@ -41,14 +38,6 @@ func (o Output) isIdle() bool {
 	return o.Queued == 0 && (isQuiet || !o.HadMessages)
 }
 
-// deliveredSince returns the number of bytes that the peer has acknowledged. Without data from TCP, written bytes count.
-func (o Output) deliveredSince(earlier Output) int64 {
-	if o.TCP.Known {
-		return o.TCP.Acked - earlier.TCP.Acked
-	}
-	return int64(earlier.Queued - o.Queued)
-}
-
 // StopWait decides how long a broker that stops waits for one peer to read its output and close the connection. The zero
 // value is ready for use.
 type StopWait struct {
@@ -57,21 +46,19 @@ type StopWait struct {
 
 	waited time.Duration
 	isIdle bool
-	first  Output
 	last   Output
 }
 
 // Step returns the time until the next step, or 0 if the wait is over. The first step begins the wait.
 func (w *StopWait) Step(o Output) (next time.Duration) {
-	isReading := o.deliveredSince(w.first) > maxBuffered && o.deliveredSince(w.last) > 0
+	// On a slow link, the kernel of a frozen peer also makes progress. A shorter wait would cost slow readers their messages.
+	hasProgress := o.Queued < w.last.Queued || o.TCP.Acked > w.last.TCP.Acked
 	switch {
 	case w.isIdle, w.waited >= MaxStopWait:
 	case w.waited == 0 && o.isIdle() && !w.MayGetOutput:
 		w.isIdle, next = true, idleStopWait
-	case w.waited == 0:
-		w.first, next = o, minStopWait-stopStep
-	case w.waited < minStopWait, isReading:
-		next = min(stopStep, MaxStopWait-w.waited)
+	case w.waited < minStopWait, hasProgress:
+		next = stopStep
 	}
 	w.waited += next
 	w.last = o

@@ -140,7 +140,7 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 		wantWarnings  int
 	}{
 		"idle":                {false, time.Hour, 100 * time.Millisecond, 0},
-		"backlog":             {true, time.Hour, 3500 * time.Millisecond, 3},
+		"backlog":             {true, time.Hour, 3 * time.Second, 3},
 		"short context":       {true, time.Second / 2, time.Second / 4, 3},
 		"context of 3 s":      {true, 3 * time.Second, 2500 * time.Millisecond, 3},
 		"idle, short context": {false, 50 * time.Millisecond, 25 * time.Millisecond, 0},
@@ -191,8 +191,8 @@ func TestStopWithABlockedReadLoop(t *testing.T) {
 		greet(t, conn, "SUB a 1\r\n")
 		begun := time.Now()
 		testenv.Must(t, b.Shutdown(t.Context()))
-		if took := time.Since(begun); took != 3500*time.Millisecond {
-			t.Errorf("stopped after %v, want 3.5s", took)
+		if took := time.Since(begun); took != 3*time.Second {
+			t.Errorf("stopped after %v, want 3s", took)
 		}
 	})
 }
@@ -219,7 +219,7 @@ func TestLameDuckWaitsForASlowSubscriber(t *testing.T) {
 		publishBacklog(t, b)
 		go b.LameDuck(t.Context()) // the broker's cleanup waits for the stop
 		subs[0].readBacklog(func() {
-			time.Sleep(170 * time.Millisecond) // 3.4 s in total
+			time.Sleep(250 * time.Millisecond)
 			testenv.Must(t, subs[0].Send("PING\r\n"))
 		})
 	})
