@@ -106,10 +106,7 @@ func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {
 			return nil
 		}
 		c.mu.Unlock()
-		select {
-		case <-space:
-		case <-ctx.Done():
-		}
+		c.p.client.AwaitSpace(ctx, space)
 		c.mu.Lock()
 	}
 }

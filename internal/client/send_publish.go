@@ -36,10 +36,18 @@ func (tx *sender) PublishWatched(ctx context.Context, subject, reply string, hea
 		if full == nil {
 			return err
 		}
-		select {
-		case <-full:
-		case <-ctx.Done():
-		}
+		tx.AwaitSpace(ctx, full)
+	}
+}
+
+// AwaitSpace waits for the channel of Offer, or until ctx ends. A wait for subscribers ends in time for ctx.
+func (tx *sender) AwaitSpace(ctx context.Context, full <-chan struct{}) {
+	tx.mu.Lock()
+	tx.sendInTime(ctx)
+	tx.mu.Unlock()
+	select {
+	case <-full:
+	case <-ctx.Done():
 	}
 }
 
