@@ -60,7 +60,8 @@ func TestCloseWaitsUntilTheServerHasRead(t *testing.T) {
 			mayExit <- "Close"
 		}()
 		expectPublished(t, c, 5)
-		expectNoReset(t, c)
+		testenv.Eventually(t, "the FIN", func() bool { return liveness.HasPeerClosed(c) })
+		testenv.MustGet[int](t)(io.WriteString(c, "PONG\r\n"))
 		if len(mayExit) > 0 {
 			t.Errorf("%s has not waited for the server", <-mayExit)
 		}
@@ -82,6 +83,20 @@ func TestCloseCountsWhatTheServerHasNotRead(t *testing.T) {
 			t.Errorf("the event does not count 5 messages: %v", e)
 		}
 	})
+}
+
+// A server that stops discards its input, and closes after its backlog.
+func TestFINAfterABacklogConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	nc, r, c := owingPong(t, false)
+	publish(t, nc, 1, 5)
+	go nc.Close()
+	expectPublished(t, c, 5)
+	expectNoReset(t, c)
+	c.Close()
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
+		t.Errorf("the event does not count 5 messages: %v", e)
+	}
 }
 
 func TestIdleConnectionClosesFully(t *testing.T) {

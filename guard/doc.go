@@ -118,8 +118,8 @@
 // socket, and waits until the server has read them. That usually takes one round trip. On a closed
 // socket, a PONG would cause a reset, which discards the messages. The wait ends after a second
 // without progress, unless the server is paused and owes a PONG. An idle connection closes at once.
-// So does one after Conn.Flush, unless the guard has missed that PONG: while nats.go held its lock,
-// or with a nats.FlusherTimeout of 0.
+// So does one after Conn.Flush, unless the guard has missed that PONG: right after Connect, while
+// nats.go held its lock, or with a nats.FlusherTimeout of 0.
 //
 // Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
 // is called after that wait. The event Closed counts the messages that may be lost in Unconfirmed.
@@ -135,7 +135,8 @@
 //
 // Without TLS or a WebSocket, the connection of your dialer needs the method CloseWrite or NetConn.
 // Otherwise the server cannot confirm the end, and Closed counts all messages after the last PONG.
-// Without TCP_INFO, a server that closes during the last 10 ms of the wait seems to have read all.
+// It also counts them if over 16 KiB arrive during the wait. The count can be too low if the server
+// stops in order at that moment: with a smaller backlog on a slow link, or without TCP_INFO.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s

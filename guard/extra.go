@@ -87,7 +87,8 @@ func (g *guard) connectExtra(
 	detach := context.AfterFunc(ctx, cut)
 	defer detach() // the connection outlives the attempt
 	o := g.extraOptions(a.Target)
-	o.CustomDialer = &extraDialer{parent: g, lifetime: lifetime, attempt: a}
+	dialer := &extraDialer{parent: g, lifetime: lifetime, attempt: a}
+	o.CustomDialer = dialer
 	child, err := newGuard(Config{Heartbeat: g.cfg.Heartbeat}, &o, g)
 	if err != nil {
 		cut()
@@ -100,6 +101,7 @@ func (g *guard) connectExtra(
 		wasAnswered = c != nil && c.Activity.Received.Load() > 0
 		return nil, wasAnswered, err
 	}
+	dialer.handOver(c)
 	natsprivate.MarkAsExtra(nc)
 	x = &twolines.Extra{Name: a.URL.String(), Conn: nc, Transport: c, Cut: cut}
 	x.Server.ID = nc.ConnectedServerId()
@@ -124,6 +126,8 @@ type extraDialer struct {
 	parent   *guard
 	lifetime context.Context
 	attempt  search.Attempt
+
+	stopClosing func() bool // set by Dial
 }
 
 func (d *extraDialer) Dial(network, address string) (net.Conn, error) {
@@ -132,8 +136,14 @@ func (d *extraDialer) Dial(network, address string) (net.Conn, error) {
 		return nil, err
 	}
 	d.attempt.Connected()
-	context.AfterFunc(d.lifetime, func() { socket.Close() })
+	d.stopClosing = context.AfterFunc(d.lifetime, func() { socket.Close() })
 	return socket, nil
+}
+
+// handOver is called after the login. From then on, a half-closed socket outlives the lifetime.
+func (d *extraDialer) handOver(c *transport.Conn) {
+	d.stopClosing()
+	context.AfterFunc(d.lifetime, func() { liveness.Close(c.Conn, c.Activity) })
 }
 
 func (d *extraDialer) SkipTLSHandshake() bool { return d.parent.hooks.dialerDoesTLS() }

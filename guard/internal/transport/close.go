@@ -56,6 +56,7 @@ func (c *Conn) endByClose() {
 
 func (c *Conn) finishClose() {
 	c.endByClose()
+	c.confirmFlushed()
 	c.keepUnflushed() // after End, which ends a write that holds the lock of the held data
 	c.host.OnClose(c)
 	c.end.allowReport()
@@ -137,6 +138,8 @@ func (c *Conn) waitBeforeReport(loss *connection.Loss) (wait liveness.CloseWait,
 	case !c.client.HasCloseSignal(): // right after Connect, this is probably Close
 		return liveness.WaitOfClose(now.Add(liveness.MaxCloseWait)), true
 	case c.client.IsClosed():
+		return wait, false
+	case !liveness.IsKernelSocket(c.Conn): // in virtual time, a wait with nats.go's lock never ends
 		return wait, false
 	}
 	// After an error, nats.go changes its status before it closes the transport. ForceReconnect

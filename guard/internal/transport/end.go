@@ -2,7 +2,6 @@ package transport
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,7 +24,7 @@ type Ending struct {
 
 // endState is the state of End.
 type endState struct {
-	once sync.Once
+	hasBegun atomic.Bool // the lock of a sync.Once would stop the clock of testing/synctest
 	// isLeftToClose is set when Close begins to send the held data. Close has its own time limit,
 	// and an end by the watcher would discard the rest of that data.
 	isLeftToClose atomic.Bool
@@ -68,41 +67,44 @@ func (c *Conn) EndLoss() *connection.Loss {
 // End closes the socket, and nats.go gets loss as the reason. A stale transport keeps the loss with
 // which it became stale. Only the first call has an effect, and the others wait for it.
 func (c *Conn) End(loss *connection.Loss) {
-	c.end.once.Do(func() {
-		defer close(c.end.finished)
-		if c.HasTriedLogin() && !errors.Is(loss, ErrClosedByNATS) {
-			c.client.awaitDrainSignal()
-			c.end.isDraining = c.client.IsDraining()
-		}
-		tcp := c.TCP() // before takeBack disconnects the socket
-		e := Ending{Loss: loss}
-		if staleLoss := c.StaleLoss(); staleLoss != nil {
-			e = Ending{Loss: staleLoss, WasStale: true}
-			e.TakenBack, e.TakeBackErr = c.takeBack(c.exit(staleLoss, tcp))
-		} else {
-			c.completeLoss(loss)
-		}
-		c.end.loss = e.Loss
-		close(c.end.done)
-		if program := c.client.program(); !program.IsClosed() {
-			program.extras.remove(c)
-		}
-		if c.end.isDraining {
-			// Owned by the transport. Ends when nats.go has drained its subscriptions, or is
-			// closed.
-			go c.reportAfterDrain()
-		} else {
-			c.end.allowReport() // Read still waits for OnEnd, in its own call of End
-		}
-		if wait, ok := c.waitBeforeReport(e.Loss); ok {
-			c.linger(wait)
-			liveness.Close(c.Conn, c.Activity)
-			c.host.OnEnd(c, e)
-			return
-		}
+	hasBegun := c.end.hasBegun.Swap(true)
+	if hasBegun {
+		<-c.end.finished
+		return
+	}
+	defer close(c.end.finished)
+	if c.HasTriedLogin() && !errors.Is(loss, ErrClosedByNATS) {
+		c.client.awaitDrainSignal()
+		c.end.isDraining = c.client.IsDraining()
+	}
+	tcp := c.TCP() // before takeBack disconnects the socket
+	e := Ending{Loss: loss}
+	if staleLoss := c.StaleLoss(); staleLoss != nil {
+		e = Ending{Loss: staleLoss, WasStale: true}
+		e.TakenBack, e.TakeBackErr = c.takeBack(c.exit(staleLoss, tcp))
+	} else {
+		c.completeLoss(loss)
+	}
+	c.end.loss = e.Loss
+	close(c.end.done)
+	if program := c.client.program(); !program.IsClosed() {
+		program.extras.remove(c)
+	}
+	if c.end.isDraining {
+		// Owned by the transport. Ends when nats.go has drained its subscriptions, or is
+		// closed.
+		go c.reportAfterDrain()
+	} else {
+		c.end.allowReport() // Read still waits for OnEnd, in its own call of End
+	}
+	if wait, ok := c.waitBeforeReport(e.Loss); ok {
+		c.linger(wait)
+		liveness.Close(c.Conn, c.Activity)
 		c.host.OnEnd(c, e)
-		c.closeSocket(c.exit(e.Loss, tcp))
-	})
+		return
+	}
+	c.host.OnEnd(c, e)
+	c.closeSocket(c.exit(e.Loss, tcp))
 }
 
 // endOnError ends the transport if err is an error of the socket. It returns the error for nats.go

@@ -22,7 +22,7 @@ type Extra struct {
 	Name      string // of the server, for events
 	Conn      *nats.Conn
 	Transport *transport.Conn
-	Cut       func() // closes the socket
+	Cut       func() // closes the socket, unless it is half-closed
 
 	// Set by Adopt.
 	replies *natsprivate.ReplyRoute

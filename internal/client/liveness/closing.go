@@ -54,9 +54,12 @@ func (c Closing) Linger(now time.Time) time.Duration {
 	return 0
 }
 
-// staysAfterWait reports whether the socket stays half-closed when Close returns. Without a PING on its way, a full close
-// loses no more than in nats.go, and no goroutine waits for a dead server.
-func (c Closing) staysAfterWait(now time.Time) bool { return c.expectsPong() && !c.isCutOff(now) }
+// staysAfterWait reports whether the socket stays half-closed when Close returns. A long Linger needs a PING on its way:
+// otherwise a full close loses no more than in nats.go, and no goroutine waits for a dead server.
+func (c Closing) staysAfterWait(now time.Time) bool {
+	linger := c.Linger(now)
+	return linger > 0 && (linger <= MaxCloseWait || c.expectsPong())
+}
 
 // mayAnswerEnd reports whether a FIN that arrives this long after our end can be the answer to it. An earlier one is from
 // a server that has closed for its own reasons. TCP_INFO shows exactly whether that has left data behind.

@@ -22,3 +22,9 @@ func control(nc net.Conn, f func(fd int) error) error {
 	}
 	return fErr
 }
+
+// IsKernelSocket reports whether nc has a descriptor. Other connections are in memory, or a dialer hides their socket.
+func IsKernelSocket(nc net.Conn) bool {
+	_, ok := Below(nc).(syscall.Conn)
+	return ok
+}

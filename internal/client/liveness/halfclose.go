@@ -4,12 +4,15 @@ import (
 	"context"
 	"io"
 	"net"
-	"syscall"
 	"time"
 )
 
 // progressInterval is how often Finish reads the TCP_INFO of a half-closed socket.
 const progressInterval = 10 * time.Millisecond
+
+// maxBeforeFIN limits the data before a FIN that proves anything. A server that stops discards its input, and its FIN can
+// wait after a backlog for seconds.
+const maxBeforeFIN = 16 << 10
 
 // Close closes nc, unless it is half-closed.
 func Close(nc net.Conn, a *Activity) {
@@ -72,8 +75,7 @@ func Finish(nc net.Conn, a *Activity, state Closing, wait CloseWait) (isRead boo
 		}
 	}
 	// A connection in memory may belong to testing/synctest, which allows no goroutine after its test.
-	_, isOfKernel := Below(nc).(syscall.Conn)
-	if !isOfKernel || !state.staysAfterWait(time.Now()) {
+	if !IsKernelSocket(nc) || !state.staysAfterWait(time.Now()) {
 		cancel()
 		closeFully(nc)
 	}
@@ -112,6 +114,7 @@ func (h halfClosed) drain(ctx context.Context, limit time.Duration) (isRead bool
 	_ = socket.SetReadDeadline(time.Time{})
 	h.activity.reading.Unlock()
 
-	_, err := io.Copy(io.Discard, socket)
-	return err == nil && ctx.Err() == nil && !wasReset && !HasDataBeforeFIN(socket)
+	discarded, err := io.Copy(io.Discard, socket)
+	hasFIN := err == nil && ctx.Err() == nil && !wasReset
+	return hasFIN && discarded <= maxBeforeFIN && !HasDataBeforeFIN(socket)
 }
