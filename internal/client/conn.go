@@ -50,15 +50,14 @@ type conn struct {
 
 // login describes the server and the connection, as far as the handshake shows them.
 type login struct {
-	address      string // the address that was dialled
-	serverID     liveness.ServerID
-	infoLateness time.Duration // the time from the TCP connect to INFO, minus one round trip: see lateInfo
-	tls          *tls.Conn     // nil for plain text
-	tlsVersion   string        // "TLS 1.3" or the like, "" for plain text
-	identity     string        // source of the credentials, for error texts
-	connectLine  int           // size of the CONNECT line, 0 before it is made
-	confirmedAt  time.Time     // when the PONG arrived
-	peerHeardAt  time.Time     // when the broker last received data on the previous connection, or zero; guarded by core.mu
+	address     string // the address that was dialled
+	serverID    liveness.ServerID
+	tls         *tls.Conn // nil for plain text
+	tlsVersion  string    // "TLS 1.3" or the like, "" for plain text
+	identity    string    // source of the credentials, for error texts
+	connectLine int       // size of the CONNECT line, 0 before it is made
+	confirmedAt time.Time // when the PONG arrived
+	peerHeardAt time.Time // when the broker last received data on the previous connection, or zero; guarded by core.mu
 }
 
 // outbound is the sender's part of a connection.

@@ -65,11 +65,6 @@ type attempt struct {
 	server
 	connected       func()        // called when TCP has connected; may be nil
 	progressTimeout time.Duration // the longest time without progress
-
-	// INFO should arrive one round trip after TCP has connected. Any further delay is its lateness: see lateInfo.
-	leaveIfInfoLate  bool          // if INFO is late, close the connection before the TLS handshake
-	usualLateness    time.Duration // on the last connection to this server that came into use
-	latenessWhenLeft time.Duration // on the last connection to this server that was closed because INFO was late
 }
 
 // result is a connection, or the reason why the attempt failed.
@@ -196,7 +191,6 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 // dialAddress makes an attempt at one address: TCP, INFO, TLS, CONNECT, and a PING, whose PONG confirms the login. If
 // it returns a connection, the reader and the writer run, but not the watcher.
 func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, sockets *dialSockets) result {
-	began := time.Now()
 	dialCtx := ctx
 	// TCP must connect within progressTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then only
 	// ctx limits the dial.
@@ -235,7 +229,7 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, so
 		defer keepAlive(nc)()
 	}
 	stop := c.expectProgress(ctx, a.progressTimeout, d.cfg.AttemptTimeout != 0)
-	connect, stage, err := d.prepare(ctx, c, a, connected, connected.Sub(began))
+	connect, stage, err := d.prepare(ctx, c, a)
 	if err == nil {
 		stage = "INFO came, but no PONG"
 		c.in.noSubs.Store(true)
@@ -249,11 +243,6 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, so
 	}
 	c.fail(err) // no effect if it was closed before
 	c.wg.Wait()
-	if errors.Is(c.loss.Err, errLateInfo) {
-		d.mu.Lock()
-		d.servers.recordLateInfo(a.address, c.login.infoLateness)
-		d.mu.Unlock()
-	}
 	if errors.Is(c.loss.Err, errOverdue) {
 		c.loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(d.exceededLimit(a)))
 	}

@@ -3,9 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
@@ -13,11 +11,11 @@ import (
 )
 
 // prepare does everything that comes before CONNECT: INFO, the TLS handshake and the credentials. It returns the
-// CONNECT line. connected is when TCP connected, and connectTime is how long that took: about one round trip.
+// CONNECT line.
 //
 // If prepare fails, stage describes how far the attempt came. After a timeout, the caller appends the limit to it:
 // "connected, but no INFO came within 2 s".
-func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected time.Time, connectTime time.Duration) (connect []byte, stage string, err error) {
+func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt) (connect []byte, stage string, err error) {
 	if d.cfg.TLSFirst && c.login.tls == nil {
 		if err := d.handshake(c); err != nil {
 			return nil, "connected, but the TLS handshake did not end", err
@@ -32,11 +30,6 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected tim
 			err = &endBeforeInfo{err}                           // if the server has closed the connection
 		}
 		return nil, stage, err
-	}
-	c.login.infoLateness = max(0, c.LastHeard().Sub(connected)-connectTime)
-	if a.leaveIfInfoLate && c.isTooBusyForTLS(a) {
-		c.close(&connection.Loss{Cause: connection.CauseTimeout, Err: errLateInfo})
-		return nil, "", c.loss
 	}
 	if err := d.encrypt(c); err != nil {
 		return nil, "INFO came, but the TLS handshake did not end", err
@@ -68,37 +61,6 @@ func (d *dialer) identify(ctx context.Context, s server, address string) string 
 	}
 	return c.info.ServerID
 }
-
-// isTooBusyForTLS reports whether the client should spare the server a TLS handshake, because its INFO was late: see
-// lateInfo.
-func (c *conn) isTooBusyForTLS(a *attempt) bool {
-	needsHandshake := c.login.tls == nil && c.info.TLSRequired
-	isVigil := c.info.ReportsSilence // only Vigil's broker sets it
-	if !needsHandshake || isVigil {  // Vigil's broker limits the number of handshakes itself
-		return false
-	}
-	isUnusuallyLate := c.login.infoLateness > max(lateInfo, 4*a.usualLateness)
-	return isUnusuallyLate && !isSameLateness(c.login.infoLateness, a.latenessWhenLeft)
-}
-
-// lateInfo is the delay of INFO that is still normal. INFO should arrive one round trip after TCP has connected. If it
-// is late by more than lateInfo, and also much later than usual at this server, the server is busy. The client then
-// closes the connection before the TLS handshake. A handshake costs the server hundreds of times more than INFO, and
-// the work is wasted if the server does not finish in time.
-//
-// A server whose INFO is always late is not busy. For example, a server that also accepts clients with TLSFirst waits
-// for a TLS handshake from the client before it sends INFO.
-const lateInfo = 50 * time.Millisecond
-
-// isSameLateness reports whether INFO was late by the same time twice. Then the server is not busy, but waits on
-// purpose, as nats-server does if handshake_first is a duration. A busy server is late by a different time in each
-// attempt.
-func isSameLateness(late, before time.Duration) bool {
-	return before > 0 && (late-before).Abs() <= max(late/20, 5*time.Millisecond)
-}
-
-// errLateInfo is the error if the client leaves a busy server before the TLS handshake.
-var errLateInfo = errors.New("INFO came late: the server is too busy for a TLS handshake")
 
 // endBeforeInfo is the error if TLS is required, and the connection ended before INFO. The server may have waited for a
 // TLS handshake, and closed the connection when none came.

@@ -30,8 +30,6 @@ func (e attemptEnd) outcome() search.Outcome {
 		return search.NoRoom
 	case strings.Contains(text, "authentication timeout"):
 		return search.Unfinished
-	case errors.Is(e.loss.Err, errLateInfo):
-		return search.InfoLate
 	case cause == connection.CauseTimeout && !e.info:
 		return search.NoInfo
 	case cause != connection.CauseTimeout && !broken:

@@ -33,7 +33,6 @@ func TestOutcome(t *testing.T) {
 		{"a listener that resets", attemptEnd{loss: reset, took: at}, search.NotListening},
 		{"a proxy that does not reach its server", attemptEnd{loss: &connection.Loss{Cause: connection.CauseClosed, Err: io.EOF}, took: late}, search.NoInfo},
 		{"a process that is stopped", attemptEnd{loss: &connection.Loss{Cause: connection.CauseTimeout, Err: errOverdue}, took: late}, search.NoInfo},
-		{"no time for INFO", attemptEnd{loss: &connection.Loss{Cause: connection.CauseTimeout, Err: errLateInfo}, took: late, info: true}, search.InfoLate},
 		{"no time for the login", attemptEnd{loss: &connection.Loss{Cause: connection.CauseAuth, Text: "Authentication Timeout"}, took: late, info: true}, search.Unfinished},
 		{"no time for TLS", attemptEnd{loss: reset, took: late, info: true}, search.Unfinished},
 		{"no time for TLS before INFO", attemptEnd{loss: reset, took: late, tlsFirst: true}, search.Unfinished},

@@ -122,8 +122,7 @@ func (s *serverSearch) try(ctx context.Context, a search.Attempt) (*conn, *searc
 		}
 	}
 	r := d.dial(ctx, &attempt{
-		server: e.server, connected: connected, progressTimeout: search.ProgressTimeout(a.Busy),
-		leaveIfInfoLate: !s.once && a.Busy < maxLateInfos, usualLateness: e.usualLateness, latenessWhenLeft: e.latenessWhenLeft,
+		server: e.server, connected: connected, progressTimeout: a.Login,
 	})
 	switch {
 	case r.conn == nil:
@@ -154,10 +153,6 @@ func (c *conn) describeCandidate() lines.Server {
 	s.InLameDuck = c.info.LameDuck
 	return s
 }
-
-// maxLateInfos is how often in a row the client leaves a server because of a late INFO. A server that is late every time is
-// slow, and not busy.
-const maxLateInfos = 8
 
 // reportAttempt emits an EventRetrying for each attempt as soon as it is planned, while there is no connection. mu is held.
 func (s *serverSearch) reportAttempt(t search.Target, wait time.Duration) {

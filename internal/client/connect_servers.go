@@ -32,10 +32,6 @@ type serverEntry struct {
 	discovered bool     // announced by another server, not given by the user
 	logins     []server // other URLs with this address, tried when the server refuses the login
 	worked     bool     // a connection to it was in use, and did not become stale
-
-	// How late INFO was: see lateInfo.
-	usualLateness    time.Duration // on the last connection that came into use
-	latenessWhenLeft time.Duration // on the last connection that was closed because INFO was late
 }
 
 func newServerList(servers []server) serverList {
@@ -106,11 +102,11 @@ func (l *serverList) recordLoss(address string, loss *connection.Loss) {
 	}
 }
 
-// markInUse is called when a connection is in use. Its server comes first from now on. late is how late its INFO was.
-func (l *serverList) markInUse(address string, late time.Duration) {
+// markInUse is called when a connection is in use. Its server comes first from now on.
+func (l *serverList) markInUse(address string) {
 	if i := l.index(address); i >= 0 {
 		e := l.entries[i]
-		e.worked, e.usualLateness = true, late
+		e.worked = true
 		l.entries = slices.Insert(slices.Delete(l.entries, i, i+1), 0, e)
 	}
 }
@@ -121,13 +117,6 @@ func (l *serverList) moveLast(address string) {
 		e := l.entries[i]
 		e.worked = false
 		l.entries = append(slices.Delete(l.entries, i, i+1), e)
-	}
-}
-
-// recordLateInfo records that the client left a server because INFO was late, and how late it was.
-func (l *serverList) recordLateInfo(address string, late time.Duration) {
-	if i := l.index(address); i >= 0 {
-		l.entries[i].latenessWhenLeft = late
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"vigil/internal/client/search"
 )
@@ -19,7 +18,7 @@ func listOf(t *testing.T, urls string) *serverList {
 
 func TestOrderOfServers(t *testing.T) {
 	l := listOf(t, "a,b,c")
-	l.markInUse("b:4222", 0)
+	l.markInUse("b:4222")
 	if first := l.targets()[0]; first.Address != "b:4222" || !first.HasWorked {
 		t.Errorf("the first server is %+v, want the one that has worked", first)
 	}
@@ -108,18 +107,6 @@ func TestNeighbours(t *testing.T) {
 	} {
 		if got := haveSameOwner(tc.a, tc.b); got != tc.want {
 			t.Errorf("%s and %s: %v", tc.a, tc.b, got)
-		}
-	}
-}
-
-func TestLatenessAlike(t *testing.T) {
-	const ms = time.Millisecond
-	for _, tc := range []struct {
-		late, before time.Duration
-		want         bool
-	}{{300 * ms, 302 * ms, true}, {300 * ms, 0, false}, {300 * ms, 400 * ms, false}, {2000 * ms, 1950 * ms, true}, {52 * ms, 55 * ms, true}} {
-		if got := isSameLateness(tc.late, tc.before); got != tc.want {
-			t.Errorf("%v after %v: %v", tc.late, tc.before, got)
 		}
 	}
 }

@@ -69,7 +69,7 @@
 //	connect_url            the URLs of servers
 //	connect_open           TCP, with parallel dials while the host does not answer
 //	connect_progress       ends an attempt that makes no progress
-//	connect_handshake      everything before CONNECT, and the check for a late INFO
+//	connect_handshake      everything before CONNECT
 //	connect_tls            TLS, and which announced servers to trust
 //	connect_login          CONNECT and its credentials
 //	connect_version        the client's version, for CONNECT

@@ -47,7 +47,7 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event, from origin) (subs []r
 		cl.counters.reconnects++
 		cl.counters.deaf += e.Deaf()
 	}
-	cl.dialer.servers.markInUse(c.server.address, c.login.infoLateness)
+	cl.dialer.servers.markInUse(c.server.address)
 	cl.status.Server, cl.status.ServerName, cl.status.ServerVersion = c.server.String(), c.info.ServerName, c.info.Version
 	cl.status.TLS = c.login.tlsVersion
 	cl.status.Attempt, cl.status.Next = 0, time.Time{}
@@ -123,7 +123,7 @@ func (cl *Client) revive(c *conn, loss *connection.Loss, tries int, o liveness.O
 	c.watch.lenientUntil = now.Add(now.Sub(loss.Evidence.LastHeard) + time.Second)
 	cl.dropExpired(now)
 	cl.out.clearWaiting()
-	cl.dialer.servers.markInUse(c.server.address, c.login.infoLateness)
+	cl.dialer.servers.markInUse(c.server.address)
 	cl.status.Attempt, cl.status.Next = 0, time.Time{}
 	cl.counters.reconnects++
 	cl.setState(connection.StateConnected, now)

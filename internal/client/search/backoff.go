@@ -16,7 +16,6 @@ const (
 	NotListening                 // the host refused or closed the connection at once, or the name has no address
 	NoRoom                       // the server has its maximum of clients: it sends INFO and an error, or closes
 	NoInfo                       // no INFO arrived: the server hangs, or new connections wait in its queue
-	InfoLate                     // INFO came so late that the client left before the TLS handshake
 	UnfinishedTLS                // like Unfinished, with a TLS handshake: the server may still be working on it
 	Unfinished                   // the server began the handshake or the login, and did not finish in time
 	Rejected                     // the server refuses the login or the certificate, or an account has no room
@@ -30,8 +29,6 @@ var longestWait = [...]time.Duration{
 	// To send INFO and an error costs the server 0.3 ms of CPU time. With this limit, a client waits 3 s on average,
 	// and 1,000 clients make 330 attempts a second.
 	NoRoom: 4 * time.Second,
-	// An attempt that ends with a late INFO costs the server no more than one with NoRoom.
-	InfoLate: 4 * time.Second,
 	// Before it refuses a login, the server spends 1 ms on a TLS handshake, and 100 ms on a bcrypt password.
 	Rejected: 6 * time.Second,
 	// The server did as much work as for Rejected, and did not finish in time. With more attempts, it would finish none.
@@ -97,7 +94,7 @@ func NextAttemptWithin(away time.Duration, shortLived int) time.Duration {
 func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *rand.Rand) time.Duration {
 	maximum := longestWait[result]
 	switch result {
-	case InfoLate, UnfinishedTLS, Unfinished: // the limit begins with 1 s, and doubles after every second attempt
+	case UnfinishedTLS, Unfinished: // the limit begins with 1 s, and doubles after every second attempt
 		return random(b.limit(maximum, time.Second<<min((times-1)/2, 10)), rng)
 	case Unsuitable: // the limit doubles with each attempt
 		return upperHalf(b.limit(maximum, b.Base<<min(times-1, 20)), rng)
@@ -151,13 +148,3 @@ func random(limit time.Duration, rng *rand.Rand) time.Duration {
 	}
 	return time.Duration(rng.Int64N(int64(limit)))
 }
-
-// ProgressTimeout returns the longest time without progress in an attempt to connect. busy is the number of
-// previous attempts in a row that the server accepted and did not finish. The timeout doubles with each of them. The
-// connection may be waiting in the server's accept queue, and a new one would have to wait there from the beginning.
-func ProgressTimeout(busy int) time.Duration {
-	return min(FirstProgressTimeout<<min(busy, 10), longestWait[Unfinished])
-}
-
-// FirstProgressTimeout is ProgressTimeout for a server that was not busy.
-const FirstProgressTimeout = 2 * time.Second

@@ -53,18 +53,18 @@ func (m crowdModel) run(seed uint64) time.Duration {
 	signed := started // when the server has signed for all handshakes so far
 	for len(attempts) > 0 && signed.Sub(started) < 2*time.Minute {
 		a := heap.Pop(&attempts).(modelAttempt)
+		a.plan.Begin(address, a.at)
 		result, took := NotListening, time.Duration(0)
 		if !a.at.Before(started) {
 			signed = a.at.Add(max(signed.Sub(a.at), 0) + m.perSign)
 			if signed.Sub(a.at) <= modelTLSTimeout {
 				continue
 			}
-			result, took = UnfinishedTLS, min(signed.Sub(a.at), ProgressTimeout(a.plan.BusyAttempts(address)))
+			result, took = UnfinishedTLS, min(signed.Sub(a.at), a.plan.Timeouts(address).Login)
 			if m.closesInTime {
 				took = modelTLSTimeout
 			}
 		}
-		a.plan.Begin(address, a.at)
 		a.plan.Fail(address, result, a.at.Add(took))
 		planNext(a.plan)
 	}

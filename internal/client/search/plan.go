@@ -88,6 +88,7 @@ type Plan struct {
 type entry struct {
 	due        time.Time // when it may be tried
 	isTrying   bool
+	wasDown    bool // an attempt has ended with NotListening
 	attempts   int
 	began      time.Time // of the last attempt
 	failure    int       // Plan.failures after its last failure
@@ -197,10 +198,13 @@ func (p *Plan) Begin(address string, now time.Time) {
 // Connected is called when TCP has connected in the latest attempt.
 func (p *Plan) Connected() { p.latestConnected = true }
 
-// LateAfter returns the time after which the attempt that has just begun is late: see Host.Overlaps. It doubles with each
-// attempt, which limits their number at a slow server.
-func (p *Plan) LateAfter(address string) time.Duration {
-	return min(ParallelDelay<<min(p.entry(address).attempts, 8), maxWaitLater) + p.timing.LinkTime
+// resume is called when an attempt gets an answer, although it may have counted as failed.
+func (p *Plan) resume(address string, began time.Time) {
+	e := p.entry(address)
+	if !e.isTrying {
+		p.running++
+	}
+	e.isTrying, e.began = true, began
 }
 
 // EndAll is called when an attempt has worked, so that the others are not needed.
@@ -223,6 +227,7 @@ func (p *Plan) end(e *entry) {
 func (p *Plan) Fail(address string, outcome Outcome, now time.Time) {
 	e := p.entry(address)
 	p.end(e)
+	e.wasDown = e.wasDown || outcome == NotListening
 	switch reason := p.request.Reason; {
 	case reason == ForAlways && outcome == Rejected: // nothing has failed, so the logins must not burden the servers
 		outcome = Unsuitable
@@ -240,20 +245,11 @@ func (p *Plan) Fail(address string, outcome Outcome, now time.Time) {
 	}
 	wait := p.timing.retryWait(outcome, now.Sub(e.sameSince), e.same, p.rng)
 	switch {
-	case outcome == NoAnswer: // the wait counts from the beginning of the attempt
+	case outcome == NoAnswer, outcome == NoInfo: // the wait counts from the beginning of the attempt
 		e.due = e.began.Add(wait)
 	case outcome == UnfinishedTLS && e.handshakes > 1: // here, too: a client that waited long in the server's queue waits less
 		e.due = e.began.Add(p.timing.crowdWait(e.handshakes, p.rng))
 	default:
 		e.due = now.Add(wait)
 	}
-}
-
-// BusyAttempts returns how many attempts in a row have failed because the server accepted the connection, but did not
-// finish the login.
-func (p *Plan) BusyAttempts(address string) int {
-	if e := p.entry(address); e.outcome.isBusy() {
-		return e.same
-	}
-	return 0
 }

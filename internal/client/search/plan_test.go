@@ -232,7 +232,7 @@ func TestLongestWaits(t *testing.T) {
 		outcome Outcome
 		seconds float64
 	}{
-		{ForLoss, NotListening, 2}, {ForLoss, NoInfo, 2}, {ForLoss, NoRoom, 4}, {ForLoss, InfoLate, 4}, {ForLoss, Rejected, 6},
+		{ForLoss, NotListening, 2}, {ForLoss, NoInfo, 2}, {ForLoss, NoRoom, 4}, {ForLoss, Rejected, 6},
 		{ForLoss, Unfinished, 15}, {ForLoss, UnfinishedTLS, 15},
 		{ForAlways, Unsuitable, 30}, {ForAlways, Rejected, 30}, {ForMove, Unsuitable, 2},
 	} {

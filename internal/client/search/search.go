@@ -3,17 +3,20 @@ package search
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
 // Host has the parts of a search that differ between the clients, the guard and the proxy. C is a connection.
 type Host[C any] struct {
 	Timing
-	// Overlaps is for a Try that cannot see whether it makes progress. A late attempt then counts as failed, so that its
-	// address is tried again. But it continues, and its answer still counts.
+	// Overlaps is for a Try that cannot see whether it makes progress. The search then decides by the clock when an attempt
+	// is late, and Try must have a timeout of its own.
 	Overlaps bool
+	// IsPaused, if set, reports whether the server at t is known to hang. With Overlaps, an attempt that has connected is not
+	// late meanwhile, so the server gets one at a time. Several calls run at the same time.
+	IsPaused func(t Target) bool
 
 	// Targets returns the servers, the best first. It is called before each attempt.
 	Targets func(ctx context.Context) []Target
@@ -23,15 +26,8 @@ type Host[C any] struct {
 	Discard func(C)
 	// Planned, if set, gets the next attempt, perhaps several times. With a wait of 0, the attempt begins now.
 	Planned func(t Target, wait time.Duration)
-	// Failed, if set, gets each failure. That of a late attempt has the error context.DeadlineExceeded.
+	// Failed, if set, gets each failure. With Overlaps, that of a late attempt has the error context.DeadlineExceeded.
 	Failed func(t Target, f Failure)
-}
-
-// Attempt is the argument of Host.Try.
-type Attempt struct {
-	Target
-	Busy      int    // as Plan.BusyAttempts
-	Connected func() // call it when TCP has connected
 }
 
 // Failure is the result of an attempt that has not worked.
@@ -90,7 +86,7 @@ func (s *Search[C]) Run(found func(C)) {
 		defer doubtLogins.release()
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	r := round[C]{Search: s, results: make(chan result[C])}
+	r := round[C]{Search: s, reports: make(chan report[C])}
 	first, ok := r.awaitFirst(ctx)
 	cancel()
 	s.plan.EndAll()
@@ -139,43 +135,29 @@ func (s *Search[C]) recordRefusal(t Target, f Failure) {
 // round is one call of Run.
 type round[C any] struct {
 	*Search[C]
-	results chan result[C]
-	running int
-	latest  *attempt // nil before the first one
+	reports  chan report[C]
+	open     []*attempt // those in progress, late or not
+	latest   *attempt   // nil before the first one
+	watchers sync.WaitGroup
 }
 
-type attempt struct {
-	target      Target
-	isConnected atomic.Bool
-	isCounted   bool // the plan has its failure
-}
-
-type result[C any] struct {
-	*attempt
-	conn    C
-	failure *Failure
-	isFinal bool // false for a late attempt that continues
-}
-
-func (r *round[C]) awaitFirst(ctx context.Context) (first result[C], ok bool) {
+func (r *round[C]) awaitFirst(ctx context.Context) (first report[C], ok bool) {
 	timer := time.NewTimer(maxWaitLater)
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		wait, isPlanned := r.beginIfDue(ctx)
-		if !isPlanned && r.running == 0 && r.plan.request.Once {
+		if !isPlanned && len(r.open) == 0 && r.plan.request.Once {
 			break
 		}
 		timer.Reset(min(wait, maxWaitLater)) // the host may get new targets during a long wait
 		select {
-		case res := <-r.results:
-			if res.isFinal {
-				r.running--
-			}
-			if res.failure == nil {
-				return res, true
+		case rep := <-r.reports:
+			r.removeIfEnded(rep)
+			if rep.hasConn() {
+				return rep, true
 			}
 			if ctx.Err() == nil {
-				r.fail(res)
+				r.handle(rep)
 			}
 		case <-timer.C:
 		case <-ctx.Done():
@@ -210,52 +192,70 @@ func (r *round[C]) beginIfDue(ctx context.Context) (wait time.Duration, isPlanne
 }
 
 func (r *round[C]) begin(ctx context.Context, t Target) {
-	a := &attempt{target: t}
-	r.plan.Begin(t.Address, time.Now())
-	r.latest, r.running = a, r.running+1
-	busy, lateAfter := r.plan.BusyAttempts(t.Address), r.plan.LateAfter(t.Address)
-	// Owned by the round, which receives its result. Ends with the attempt.
-	go func() {
-		if r.host.Overlaps {
-			defer time.AfterFunc(lateAfter, func() { r.reportLate(ctx, a) }).Stop()
+	ctx, cancel := context.WithCancel(ctx)
+	a := &attempt{target: t, began: time.Now(), cancel: cancel}
+	a.isExtra = slices.ContainsFunc(r.open, a.competesWith)
+	r.plan.Begin(t.Address, a.began)
+	r.latest, r.open = a, append(r.open, a)
+	// Owned by the round, which receives its last report. Ends with the attempt.
+	go r.try(ctx, a, r.plan.Timeouts(t.Address))
+	if r.host.Overlaps {
+		lateAfter := r.plan.lateAfter(t.Address, firstOverlap)
+		// Owned by the round, which waits for it. Ends with the attempt at the latest.
+		r.watchers.Go(func() { r.watch(ctx, a, lateAfter) })
+	}
+}
+
+func (r *round[C]) removeIfEnded(rep report[C]) {
+	if rep.kind == attemptEnded {
+		r.open = slices.DeleteFunc(r.open, func(a *attempt) bool { return a == rep.attempt })
+	}
+}
+
+// handle handles a report without a connection.
+func (r *round[C]) handle(rep report[C]) {
+	switch {
+	case rep.isReplaced: // the search has ended it, so its failure shows nothing
+	case rep.kind == attemptAnswered:
+		r.keepOnly(rep.attempt)
+	case rep.kind == attemptEnded:
+		r.recordRefusal(rep.target, *rep.failure)
+		r.fail(rep.attempt, *rep.failure)
+	case !rep.isCounted && !rep.hasAnswer.Load(): // it may have ended, or got an answer, just when it became late
+		r.fail(rep.attempt, *rep.failure)
+	}
+}
+
+// keepOnly makes a the only attempt at its address.
+func (r *round[C]) keepOnly(a *attempt) {
+	for _, other := range r.open {
+		if a.competesWith(other) {
+			other.isReplaced = true
+			other.cancel()
 		}
-		conn, failure := r.host.Try(ctx, Attempt{Target: t, Busy: busy, Connected: func() { a.isConnected.Store(true) }})
-		r.results <- result[C]{attempt: a, conn: conn, failure: failure, isFinal: true}
-	}()
+	}
+	a.isCounted = false
+	r.plan.resume(a.target.Address, a.began)
 }
 
-func (r *round[C]) reportLate(ctx context.Context, a *attempt) {
-	select {
-	case r.results <- result[C]{attempt: a, failure: &Failure{NoAnswer, context.DeadlineExceeded}}:
-	case <-ctx.Done():
-	}
-}
-
-func (r *round[C]) fail(res result[C]) {
-	if res.isCounted && !res.isFinal { // the attempt ended just when it became late
-		return
-	}
-	if !res.isCounted {
-		res.isCounted = true
-		r.plan.Fail(res.target.Address, res.failure.Outcome, time.Now())
-	}
-	if res.isFinal {
-		r.recordRefusal(res.target, *res.failure)
+func (r *round[C]) fail(a *attempt, f Failure) {
+	if !a.isCounted {
+		a.isCounted = true
+		r.plan.Fail(a.target.Address, f.Outcome, time.Now())
 	}
 	if r.host.Failed != nil {
-		r.host.Failed(res.target, *res.failure)
+		r.host.Failed(a.target, f)
 	}
 }
 
 // discardRest waits for the attempts in progress, whose context has ended.
 func (r *round[C]) discardRest() {
-	for r.running > 0 {
-		res := <-r.results
-		if res.isFinal {
-			r.running--
-		}
-		if res.failure == nil {
-			r.host.Discard(res.conn)
+	for len(r.open) > 0 {
+		rep := <-r.reports
+		r.removeIfEnded(rep)
+		if rep.hasConn() {
+			r.host.Discard(rep.conn)
 		}
 	}
+	r.watchers.Wait()
 }
