@@ -13,9 +13,9 @@
 // guard's dialer returns a connection to that server.
 //
 // A stale transport stays open until then, and is kept if its server answers again. A server that
-// seems to be paused gets Config.PausedWait for that, except behind a proxy. If the transport is
-// still silent after lines.MaxSearch and no server answers, the guard ends it, and nats.go searches
-// by itself.
+// seems to be paused gets a failover.PausedWait for that. If no server answers within
+// lines.MaxSearch, or a longer wait that the user has set, the guard ends the transport, and
+// nats.go searches by itself.
 //
 // # Packages
 //

@@ -24,8 +24,8 @@
 //     server may have lost its routes.
 //   - A login works at another server: the guard moves nats.go to it. But if the old server's
 //     machine still acknowledges data, its process may only be paused. Then the guard first waits
-//     up to 5 s for the old server: see Config.PausedWait. It does not wait if it has evidence that
-//     a proxy acknowledges the data.
+//     for Config.PausedWait. By default that is 5 s, but no wait if both servers have one address,
+//     or with evidence that a proxy acknowledges the data.
 //   - The same server answers on a new connection: the guard gives TCP the time to send the queued
 //     messages again. It changes to the new connection sooner if a NAT or a firewall has forgotten
 //     the old one.
@@ -33,7 +33,8 @@
 //     PINGs end it after 4 to 6 minutes. It keeps trying, with waits of up to 6 s. The event
 //     Retrying has the reason.
 //   - No server answers for 8 s: the guard closes the connection. nats.go then buffers published
-//     messages, calls its handlers, and tries to reconnect.
+//     messages, calls its handlers, and tries to reconnect. If you set a longer Config.PausedWait,
+//     a paused server gets that time.
 //
 // # The next server
 //
@@ -200,6 +201,8 @@
 //
 //   - nats.PingInterval: intervals below nats.go's default are ignored, since they cause false
 //     alarms.
+//   - nats.MaxPingsOutstanding: it is raised if nats.go would close the connection within
+//     Config.PausedWait.
 //   - nats.ReconnectWait: nats.go does not wait if the guard has already found a server that
 //     answers.
 //   - nats.IgnoreAuthErrorAbort: nats.MaxReconnects(-1) also sets it, because a server may not know

@@ -15,7 +15,6 @@ import (
 	"vigil/guard/internal/transport"
 	"vigil/guard/internal/twolines"
 	"vigil/heartbeat"
-	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/repeat"
 	"vigil/internal/client/search"
@@ -28,14 +27,17 @@ type Config struct {
 	// heartbeat.Within(5 * time.Second). Nil means 2 s.
 	Heartbeat heartbeat.Method
 
-	// PausedWait is for a server that is paused while another server answers: the guard waits this
-	// long for the paused one before it changes to the other. 0 means 5 s. With a negative value it
-	// does not wait. The guard detects a paused server only on Linux: the process does not answer,
-	// but its kernel still acknowledges data.
+	// PausedWait is how long the guard waits for a paused server: the process does not answer, but
+	// the connection is still acknowledged. The guard detects that only on Linux. A reset ends the
+	// wait. With a negative value, the guard changes servers as soon as another one answers.
 	//
-	// A TCP proxy also acknowledges data for a dead server. So the guard does not wait if it has
-	// evidence of a proxy. It cannot detect a proxy on another machine that is close to the
-	// servers, such as a load balancer. Set -1 there if servers crash more often than they hang.
+	// With 0, it waits 5 s, but only if a server answers at another address, and there is no
+	// evidence of a proxy. If no server answers, it closes the connection after 8 s.
+	//
+	// A positive value applies everywhere: also behind one address or a proxy, and, if it is above
+	// 8 s, to the only server. A minute suits a single server. nats.go calls its DisconnectHandler
+	// only after the wait. A TCP proxy or load balancer also acknowledges data for a dead server,
+	// which then costs the whole wait, unless the proxy closes the connection.
 	PausedWait time.Duration
 
 	// ResendUnacknowledged saves the last one or two messages before a power loss, and can cause
@@ -125,9 +127,6 @@ func newGuard(cfg Config, o *nats.Options, parent *guard) (*guard, error) {
 	}
 	if err := cfg.Heartbeat.Validate(); err != nil {
 		return nil, fmt.Errorf("guard: %w", err)
-	}
-	if cfg.PausedWait == 0 {
-		cfg.PausedWait = lines.DefaultPausedWait
 	}
 	if _, hasGuard := o.CustomDialer.(*dialer); hasGuard {
 		return nil, errors.New("guard: two guard.Option for one connection; one is enough")

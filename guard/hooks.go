@@ -1,8 +1,10 @@
 package guard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -61,10 +63,19 @@ func (g *guard) hook(o *nats.Options) {
 	g.hookLameDuck(o)
 	g.hookClosed(o)
 	continueAfterRefusals(o)
-	// The guard sends PINGs sooner. With a short interval, nats.go itself would close slow
-	// connections as stale.
-	if o.PingInterval > 0 {
-		o.PingInterval = max(o.PingInterval, nats.DefaultPingInterval)
+	relaxPings(o, g.cfg.PausedWait)
+}
+
+// relaxPings keeps nats.go's own PINGs from closing a connection that is only slow, or whose server
+// is paused for less than pausedWait. The guard sends PINGs sooner.
+func relaxPings(o *nats.Options, pausedWait time.Duration) {
+	if o.PingInterval <= 0 {
+		return
+	}
+	o.PingInterval = max(o.PingInterval, nats.DefaultPingInterval)
+	pingsInWait := int(pausedWait/o.PingInterval) + 1
+	if pausedWait > 0 && pingsInWait > cmp.Or(o.MaxPingsOut, nats.DefaultMaxPingOut) {
+		o.MaxPingsOut = pingsInWait
 	}
 }
 

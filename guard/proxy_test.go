@@ -20,7 +20,7 @@ func TestDeadServerBehindProxy(t *testing.T) {
 	first, second := startBroker(t), startBroker(t)
 	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
 	defer proxy.Close()
-	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick, PausedWait: 10 * patience}, nats.DontRandomize())
+	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick}, nats.DontRandomize())
 	r.await(connection.EventConnected, 1)
 	testenv.Must(t, proxy.Vanish())
 	if r.awaitGap(); nc.ConnectedUrl() != second.URL() {

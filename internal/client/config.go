@@ -13,7 +13,6 @@ import (
 	"vigil/auth"
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
 )
@@ -31,8 +30,6 @@ const (
 	// DefaultAwayBuffer is the maximum number of bytes queued while there is no connection. nats.go has the same
 	// default.
 	DefaultAwayBuffer = 8 << 20
-	// DefaultPausedWait is the default of Config.PausedWait.
-	DefaultPausedWait = lines.DefaultPausedWait
 	// DefaultInboxPrefix is the usual prefix of reply subjects.
 	DefaultInboxPrefix = "_INBOX"
 )
@@ -146,7 +143,7 @@ type Config struct {
 	SecondLine bool
 
 	// PausedWait is how long the client waits for a paused server process before it changes to another server that is
-	// ready. 0 is DefaultPausedWait. With a negative value, the client does not wait.
+	// ready. It stays 0 for the default, which applies in fewer cases than a set value: see failover.PausedWait.
 	PausedWait time.Duration
 
 	// AwayAge is the maximum age of messages that are queued while there is no connection. Older ones are dropped, and
@@ -233,9 +230,6 @@ func (c Config) withDefaults() Config {
 		if c.RetryCap > 0 {
 			c.RetryBase = min(c.RetryBase, c.RetryCap)
 		}
-	}
-	if c.PausedWait == 0 {
-		c.PausedWait = DefaultPausedWait
 	}
 	if c.OutBuffer == 0 {
 		c.OutBuffer = DefaultOutBuffer

@@ -67,11 +67,3 @@ func (p Path) NeedsPong() bool {
 func (p Path) hasOnlySlowPongs() bool {
 	return p.ConnectRTT > 0 && p.MinRTT >= max(proxyFactor*p.ConnectRTT, p.ConnectRTT+proxyMargin)
 }
-
-// PausedWait returns how long to wait for a server that seems paused: configured, or 0 behind a proxy.
-func (p Path) PausedWait(configured time.Duration) time.Duration {
-	if p.HasProxy() {
-		return 0
-	}
-	return configured
-}

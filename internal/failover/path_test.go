@@ -28,7 +28,7 @@ func TestProxyByAddresses(t *testing.T) {
 		if got := p.HasProxy(); got != tc.want {
 			t.Errorf("%s: HasProxy is %v", name, got)
 		}
-		if wait := p.PausedWait(time.Second); (wait == 0) != tc.want {
+		if wait := p.PausedWait(0); (wait.Length == 0) != tc.want {
 			t.Errorf("%s: PausedWait is %v", name, wait)
 		}
 	}

@@ -34,6 +34,7 @@ type Replacement struct {
 	SilentSince time.Time     // when data last arrived on the old connection
 	Answered    time.Time     // when the server answered on the new one
 	MaxPause    time.Duration // how long to wait for a paused server while another one answers
+	IsPauseSet  bool          // as PausedWait.IsSet: MaxPause also applies if both servers have one address
 
 	Acknowledged bool // the old server's kernel has acknowledged data during the silence
 
@@ -64,7 +65,7 @@ func (r *Replacement) Due(now time.Time, tcp TCP) bool {
 		// need another 5 s until it sends the queued data again.
 		silence := r.Answered.Sub(r.SilentSince)
 		return r.isForgotten(now, tcp) || now.Sub(r.Answered) >= min(silence+time.Second, maxResendWait)
-	case r.Old.Address == r.New.Address: // another process at the same address: the old one has ended
+	case r.Old.Address == r.New.Address && !r.IsPauseSet: // a restart, or a load balancer
 		return true
 	default: // another server has answered: wait only if the old one is paused
 		return !r.isPaused(tcp) || now.Sub(r.Answered) >= r.MaxPause

@@ -9,6 +9,7 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
+	"vigil/internal/failover"
 )
 
 // EventKind is the reason for a Step.
@@ -60,11 +61,11 @@ type Facts struct {
 
 	// While the own line is stale.
 	TCP          connection.TCPEvidence
-	IsRecovering bool          // data has arrived, so that Alive is about to follow
-	PausedWait   time.Duration // as liveness.Replacement.MaxPause
-	RecheckWait  time.Duration // how long to wait for a Recheck; 0 if the host cannot make one
-	IsRefused    bool          // servers answer, but no login works: a new connection may fail
-	IsEnding     bool          // the host would not connect again
+	IsRecovering bool                // data has arrived, so that Alive is about to follow
+	PausedWait   failover.PausedWait // for the path of that line
+	RecheckWait  time.Duration       // how long to wait for a Recheck; 0 if the host cannot make one
+	IsRefused    bool                // servers answer, but no login works
+	IsEnding     bool                // the host would not connect again
 
 	// While the host is leaving the own line.
 	Exchanged int64 // grows when a message arrives or is confirmed

@@ -19,16 +19,13 @@ const (
 	minLasting = 2 * settleTime
 	// MaxSearch is how long a host that does not adopt keeps a stale line if no server answers.
 	// With the default heartbeat, its client library learns of the loss within 10 s, calls the
-	// program's handlers, and buffers messages.
+	// program's handlers, and buffers messages. A PausedWait that the user has set can extend it.
 	MaxSearch = 4 * settleTime
 	// maxLeaving limits the wait for the last PONG, since published messages are queued meanwhile.
 	maxLeaving = 10 * settleTime
 	// ProbeLife is how long a probe counts. Servers soon close connections on which no client logs
 	// in.
 	ProbeLife = settleTime / 2
-	// DefaultPausedWait is the default of Facts.PausedWait. Most pauses are shorter, for example
-	// those of a virtual machine that is moved to another host or saved.
-	DefaultPausedWait = 5 * time.Second
 )
 
 // Config describes the abilities of a host.

@@ -191,7 +191,7 @@ func (m *Machine) endStale() {
 	isReplaced := isDue && hasNextServer
 	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack()
 	switch {
-	case isSearchOver && !m.facts.IsRefused:
+	case isSearchOver && !m.facts.IsRefused && !m.isInSetPause():
 		m.closeOwn(m.outage.loss)
 	case isReplaced, isNeedless:
 		mustWait := m.recheckOrWake()
@@ -202,6 +202,14 @@ func (m *Machine) endStale() {
 		m.stopSearch()
 		m.startSearch(search.Request{Reason: search.ForLoss})
 	}
+}
+
+// isInSetPause reports whether the stale line is within a PausedWait that the user has set. The
+// default does not extend MaxSearch, because programs rely on that close.
+func (m *Machine) isInSetPause() bool {
+	wait := m.facts.PausedWait
+	isPaused := liveness.MayBePaused(m.outage.loss, m.facts.TCP)
+	return wait.IsSet && isPaused && m.now.Sub(m.outage.since) < wait.Length
 }
 
 // updateReplacement passes the server that has answered to the replacement. The wait counts from
@@ -231,7 +239,7 @@ func (m *Machine) updateReplacement() {
 			Loss:        loss,
 			SilentSince: silentSince,
 			Answered:    moment.Max(answer.answeredAt, loss.At), // a spare may precede the loss
-			MaxPause:    m.facts.PausedWait,
+			PausedWait:  m.facts.PausedWait,
 		}
 	}
 	m.own.replacement.New = answer.server.ServerID

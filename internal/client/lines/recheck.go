@@ -105,7 +105,7 @@ func (m *Machine) needsRecheck() bool {
 		// Just after a cut, the server's kernel can acknowledge the PINGs before it sends its own
 		// data again. That looks like a pause. PausedWait gives it the time, unless the host does
 		// not wait, or a spare line with all messages ends that wait.
-		return m.facts.PausedWait <= 0 || m.spareHasAll()
+		return m.facts.PausedWait.Length == 0 || m.spareHasAll()
 	}
 	return false
 }

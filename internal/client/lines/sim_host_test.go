@@ -68,9 +68,9 @@ func (w *world) startHost() {
 func (h *host) step(e lines.Event) {
 	h.checkProgress()
 	f := &h.facts
-	*f = lines.Facts{HasNews: h.hasNews, IsFull: h.isFull, PausedWait: lines.DefaultPausedWait}
+	*f = lines.Facts{HasNews: h.hasNews, IsFull: h.isFull, PausedWait: liveness.Path{}.PausedWait(0)}
 	if h.script.has(noPausedWait) {
-		f.PausedWait = 0
+		f.PausedWait.Length = 0
 	}
 	f.RecheckWait = lines.RecheckWait(h.own.answers.MinRTT)
 	for _, s := range h.merges.All() {

@@ -139,7 +139,7 @@ func (h *host) checkReasonToEnd(loss *connection.Loss) {
 		wasCutOver := last.is(cut, cutUp, cutDown, isolate) && epoch.Add(last.at+last.length).Before(loss.At)
 		h.require(!last.isAlone || !wasCutOver, "worse", "a server is left although its cut was over at the loss")
 		mustWait := last.isAlone && c.server.isPaused() && c.tcp().Known && !(h.config.Adopts && h.script.hasAlways())
-		h.require(!mustWait || h.now().Sub(loss.At) >= h.facts.PausedWait || h.spare != nil && h.spare.subjects != 0,
+		h.require(!mustWait || h.now().Sub(loss.At) >= h.facts.PausedWait.Length || h.spare != nil && h.spare.subjects != 0,
 			"worse", "a paused server is left before PausedWait")
 	}
 }
@@ -183,7 +183,7 @@ func (w *world) expectReaction(i *incident) {
 		within(4*sec, "not resumed", hasMoved)
 	case i.is(pause, pauseEndsRoutes):
 		within(2*sec, "not lost", func() bool { return w.lost != nil || h.own != c })
-		within(4*sec+h.facts.PausedWait, "not resumed", hasMoved)
+		within(4*sec+h.facts.PausedWait.Length, "not resumed", hasMoved)
 	case i.is(lameDuck) && (h.config.Adopts || w.script.host == proxy):
 		within(5*sec, "still in lame duck mode", hasMoved)
 	}

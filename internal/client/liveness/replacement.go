@@ -17,10 +17,10 @@ type ServerID = failover.ServerID
 type Replacement struct {
 	// Fixed before the first Due.
 	Old, New    ServerID
-	Loss        *connection.Loss // why the old connection is stale
-	SilentSince time.Time        // when data last arrived on the old connection
-	Answered    time.Time        // when the server answered on the new one
-	MaxPause    time.Duration    // how long to wait for a paused server while another one answers
+	Loss        *connection.Loss    // why the old connection is stale
+	SilentSince time.Time           // when data last arrived on the old connection
+	Answered    time.Time           // when the server answered on the new one
+	PausedWait  failover.PausedWait // how long to wait for a paused server while another one answers
 
 	decision failover.Replacement
 }
@@ -29,7 +29,8 @@ type Replacement struct {
 // until it returns true or data arrives on the old connection.
 func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence) bool {
 	d := &r.decision
-	d.Old, d.New, d.SilentSince, d.Answered, d.MaxPause = r.Old, r.New, r.SilentSince, r.Answered, r.MaxPause
+	d.Old, d.New, d.SilentSince, d.Answered = r.Old, r.New, r.SilentSince, r.Answered
+	d.MaxPause, d.IsPauseSet = r.PausedWait.Length, r.PausedWait.IsSet
 	d.Acknowledged = MayBePaused(r.Loss, tcp)
 	return d.Due(now, failover.TCP{
 		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,

@@ -68,7 +68,7 @@ func TestReplacement(t *testing.T) {
 			func(time.Duration) connection.TCPEvidence { return connection.TCPEvidence{} }, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			r := Replacement{Old: a, New: tc.new, Loss: &connection.Loss{Cause: tc.cause}, SilentSince: start.Add(-tc.silent), Answered: start, MaxPause: 5 * time.Second}
+			r := Replacement{Old: a, New: tc.new, Loss: &connection.Loss{Cause: tc.cause}, SilentSince: start.Add(-tc.silent), Answered: start, PausedWait: Path{}.PausedWait(0)}
 			since := time.Duration(0)
 			for !r.Due(start.Add(since), tc.tcp(since)) {
 				if since += 20 * time.Millisecond; since > time.Minute {

@@ -22,7 +22,7 @@ func TestSubscriberBehindProxy(t *testing.T) {
 	defer proxy.Close()
 	second.RefuseConnects(t)
 	var events eventlog.Log
-	cfg := subscriber.Config{PausedWait: 10 * testenv.Patience, OnEvent: events.Add}
+	cfg := subscriber.Config{OnEvent: events.Add}
 	s := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), "nats://"+proxy.Addr()+","+second.URL(), cfg))
 	defer s.Close()
 	second.Heal(t)

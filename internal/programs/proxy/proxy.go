@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -59,7 +58,6 @@ func Listen(cfg Config) (*Proxy, error) {
 	if cfg.Heartbeat == nil {
 		cfg.Heartbeat = heartbeat.Default()
 	}
-	cfg.PausedWait = cmp.Or(cfg.PausedWait, lines.DefaultPausedWait)
 	p := &Proxy{cfg: cfg, began: time.Now(), status: newStatus(), buffers: budget{limit: maxBuffers, reserve: lineReserve}, spools: budget{limit: maxSpools}}
 	var err error
 	if p.dialer, err = newDialer(cfg, p.status); err != nil {

@@ -19,7 +19,6 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/connection"
-	"vigil/internal/client/lines"
 	"vigil/internal/programs/cli"
 	"vigil/internal/programs/proxy"
 )
@@ -52,6 +51,10 @@ and the time in which messages may have been missed.
 The program logs in by itself, so the proxy needs no login. TLS ends at the proxy: give it
 the TLS settings, and remove them from the program. WebSocket is not supported.
 
+A server is paused if it is silent, but its connection is still acknowledged. If you give
+--paused-wait, it also applies to the only server, and behind one address. A load balancer
+also acknowledges data for a dead server, which can then cost the whole wait.
+
 After SIGTERM, the proxy lets queued data leave for up to 25 s. It exits with 1 if the
 stop may have lost a message that was on its way, in either direction. Like any reconnect,
 the stop also ends open requests.
@@ -72,7 +75,7 @@ has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
 	flags.Var(cli.List(&f.expect), "expect", "connection `names` of the programs that must be connected, separated by commas; for the alert ProgramMissing")
-	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; consider 0 behind a load balancer")
+	flags.Var(cli.Time(&f.pausedWait, 0), "paused-wait", "how long to wait for a paused server (default: 5s, and only while a server answers at another address); 0 for no wait")
 	flags.BoolVar(&f.shuffle, "shuffle", false, "spread the clients over the servers, in place of trying them in the given order")
 	flags.BoolVar(&f.check, "check", false, "only connect to the servers, with TLS but without a login; exit with 0 if one can be used, else 1")
 	cli.AddVariables(cmd, variablePrefix) // after all flags
@@ -89,7 +92,7 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	cfg := proxy.Config{Servers: servers.URLs, Name: f.Name, Shuffle: f.shuffle, TLS: servers.TLS, TLSFirst: servers.TLSFirst, Heartbeat: servers.Heartbeat, PausedWait: f.pausedWait, OnEvent: f.printEvent}
-	if f.pausedWait == 0 {
+	if f.pausedWait == 0 && cmd.Flags().Changed("paused-wait") {
 		cfg.PausedWait = -1
 	}
 	if cfg.Listen, err = listenAddress("--listen", f.listen); err != nil {
