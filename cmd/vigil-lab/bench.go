@@ -60,6 +60,12 @@ If one subscriber stops reading, these keys are about the other subscribers:
   calm_*          the same values for the time before
   seconds         a list with the results for one second each
 
+With frozen subscribers, msgs_per_s is the rate of the healthy one:
+
+  rate_share      this rate, as a share of its rate without frozen subscribers
+  burst_msgs      number of messages: 60,000, or fewer if the burst reached its limit of 5 s,
+                  or of 1 GiB of the broker's memory
+
 If a server of a cluster fails, p50_us is the time until the client is connected to another
 server:
 

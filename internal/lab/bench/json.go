@@ -3,7 +3,6 @@ package bench
 import (
 	"errors"
 	"io"
-	"math"
 
 	"vigil/internal/lab/report"
 )
@@ -32,6 +31,8 @@ type jsonResult struct {
 	CalmWorst *float64 `json:"calm_worst_second,omitempty"`
 	CalmP99   *float64 `json:"calm_p99_us,omitempty"`
 	Seconds   []Second `json:"seconds,omitempty"`
+	RateShare *float64 `json:"rate_share,omitempty"`
+	Burst     *float64 `json:"burst_msgs,omitempty"`
 	InTime    *int     `json:"in_time,omitempty"`
 	P50Span   span     `json:"p50_us_span,omitempty"`
 	Herd      *Herd    `json:"herd,omitempty"`
@@ -57,15 +58,6 @@ func spanOf(s *Summary) span {
 	return &[2]float64{roundValue(s.Min), roundValue(s.Max)}
 }
 
-// roundValue rounds a measured value to four digits, but keeps all digits before the decimal point.
-func roundValue(v float64) float64 {
-	if v == 0 || math.IsInf(v, 0) {
-		return v
-	}
-	scale := math.Pow10(max(3-int(math.Floor(math.Log10(math.Abs(v)))), 0))
-	return math.Round(v*scale) / scale
-}
-
 func (r Result) json() jsonResult {
 	j := jsonResult{
 		Scenario: r.Scenario.Name, Broker: r.Broker, Counts: r.Scenario.Counts, Rounds: r.Rounds,
@@ -74,6 +66,7 @@ func (r Result) json() jsonResult {
 		PerSecondSpan: spanOf(r.PerSecond), CPUSpan: spanOf(r.CPU), P99Span: spanOf(r.P99), Noisy: r.Noisy(),
 		Allocs: medianOf(r.Allocs),
 		Worst:  medianOf(r.Worst), CalmWorst: medianOf(r.CalmWorst), CalmP99: medianOf(r.CalmP99), Seconds: r.Seconds,
+		RateShare: medianOf(r.RateShare), Burst: medianOf(r.Burst),
 		InTime: r.InTime, Herd: r.Herd,
 	}
 	if r.InTime != nil {

@@ -70,7 +70,7 @@ var loads = []struct {
 			return measureStuckFor(ctx, t, time.Second, time.Second)
 		},
 		func(s sample) bool {
-			return len(s.seconds) == 2 && s.seconds[0].PerSecond > 0 && s.seconds[1].PerSecond > 0 && s.worst > 0 && s.p99 > 0
+			return len(s.healthy.seconds) == 2 && s.healthy.seconds[0].PerSecond > 0 && s.healthy.seconds[1].PerSecond > 0 && s.healthy.worst > 0 && s.p99 > 0
 		},
 	},
 }

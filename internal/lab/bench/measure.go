@@ -35,21 +35,29 @@ type sample struct {
 	each      float64 // memory for a connection or subscription, in KiB
 	allocs    float64 // a client's heap allocations for an operation
 
+	healthy healthySample
+	inTime  bool  // for a failover: within its time limit
+	herd    *Herd // nil if no clients had to reconnect
+}
+
+// healthySample has the results of the subscribers that read while others do not.
+type healthySample struct {
 	// For the scenario in which one subscriber stops reading. worst is the rate of the other subscribers in their worst
 	// second, as a share of their usual rate. calmWorst is the same for the time before that subscriber stopped. calmP99
 	// is the latency in that time, in microseconds.
 	worst, calmWorst, calmP99 float64
 	seconds                   []Second
 
-	inTime bool  // for a failover: within its time limit
-	herd   *Herd // nil if no clients had to reconnect
+	// For the scenarios with frozen subscribers. rateShare is the healthy subscriber's rate, as a share of its rate without
+	// them. burst is the number of published messages.
+	rateShare, burst float64
 }
 
 // noSample returns a sample without values.
 func noSample() sample {
 	return sample{
 		perSecond: unknown, cpu: unknown, p50: unknown, p99: unknown, peak: unknown, size: unknown, each: unknown, allocs: unknown,
-		worst: unknown, calmWorst: unknown, calmP99: unknown,
+		healthy: healthySample{worst: unknown, calmWorst: unknown, calmP99: unknown, rateShare: unknown, burst: unknown},
 	}
 }
 

@@ -28,6 +28,9 @@ type Result struct {
 	// that subscriber stopped. Seconds has the seconds of the last round.
 	Worst, CalmWorst, CalmP99 *Summary
 	Seconds                   []Second
+	// RateShare is the rate of a healthy subscriber among frozen ones, as a share of its rate without them. Burst is the
+	// number of messages in that measurement.
+	RateShare, Burst *Summary
 	// InTime is the number of rounds in which a client was connected to another server within its time limit. nil means
 	// that there was no failover.
 	InTime *int
@@ -52,9 +55,11 @@ func newResult(s Scenario, broker string, m *scenarioResults) Result {
 		{&r.Size, func(s sample) float64 { return s.size }},
 		{&r.Each, func(s sample) float64 { return s.each }},
 		{&r.Allocs, func(s sample) float64 { return s.allocs }},
-		{&r.Worst, func(s sample) float64 { return s.worst }},
-		{&r.CalmWorst, func(s sample) float64 { return s.calmWorst }},
-		{&r.CalmP99, func(s sample) float64 { return s.calmP99 }},
+		{&r.Worst, func(s sample) float64 { return s.healthy.worst }},
+		{&r.CalmWorst, func(s sample) float64 { return s.healthy.calmWorst }},
+		{&r.CalmP99, func(s sample) float64 { return s.healthy.calmP99 }},
+		{&r.RateShare, func(s sample) float64 { return s.healthy.rateShare }},
+		{&r.Burst, func(s sample) float64 { return s.healthy.burst }},
 	} {
 		all := make([]float64, len(m.samples))
 		for i, s := range m.samples {
@@ -71,7 +76,7 @@ func newResult(s Scenario, broker string, m *scenarioResults) Result {
 		}
 	}
 	if last := len(m.samples) - 1; last >= 0 {
-		r.Seconds, r.Herd = m.samples[last].seconds, m.samples[last].herd
+		r.Seconds, r.Herd = m.samples[last].healthy.seconds, m.samples[last].herd
 	}
 	return r
 }

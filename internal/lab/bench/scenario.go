@@ -67,6 +67,14 @@ func Scenarios() []Scenario {
 		Name: "one-stuck", Counts: "deliveries", kinds: natsOnly, maxRounds: 1,
 		About:   "100 subscribers, 5000 messages a second, and one of them stops reading: what the others receive",
 		measure: measureStuck, extraTime: fixedTime(stuckWarm + stuckCalm + stuckDisturbed),
+	}, {
+		Name: "100-frozen", Counts: "deliveries", kinds: natsOnly, maxRounds: 3,
+		About:   "a burst of 1 KiB messages to 100 subscribers that never read and a healthy one, all with the same subscription ID: the healthy one's rate, the broker's memory",
+		measure: newFrozenLoad(equalSIDs).measure, extraTime: fixedTime(frozenMaxTime / 2),
+	}, {
+		Name: "100-frozen-sids", Counts: "deliveries", kinds: natsOnly, maxRounds: 3,
+		About:   "the same with different subscription IDs",
+		measure: newFrozenLoad(differentSIDs).measure, extraTime: fixedTime(frozenMaxTime / 2),
 	}}, clientScenarios(), []Scenario{{
 		Name: FailoverScenario, Counts: "failovers", kinds: failovers, onlyByName: true,
 		About:     "the server of a client, in a cluster of three, loses power without a FIN: time until the client is connected to another server; only if named; runs in network namespaces",

@@ -213,7 +213,7 @@ func disturbance(seconds []load.Histogram, stuck int) sample {
 	var calmRates, rates []float64
 	for i := range seconds {
 		h, rate := &seconds[i], float64(seconds[i].Total())
-		s.seconds = append(s.seconds, Second{Stuck: i >= stuck, PerSecond: rate, P99: h.Percentile(0.99)})
+		s.healthy.seconds = append(s.healthy.seconds, Second{Stuck: i >= stuck, PerSecond: rate, P99: h.Percentile(0.99)})
 		if i < stuck {
 			calm.Merge(h)
 			calmRates = append(calmRates, rate)
@@ -223,8 +223,8 @@ func disturbance(seconds []load.Histogram, stuck int) sample {
 		}
 	}
 	s.perSecond = summarize(rates).Median
-	s.p50, s.p99, s.calmP99 = disturbed.Percentile(0.50), disturbed.Percentile(0.99), calm.Percentile(0.99)
+	s.p50, s.p99, s.healthy.calmP99 = disturbed.Percentile(0.50), disturbed.Percentile(0.99), calm.Percentile(0.99)
 	usual := summarize(calmRates).Median
-	s.worst, s.calmWorst = slices.Min(rates)/usual, slices.Min(calmRates)/usual
+	s.healthy.worst, s.healthy.calmWorst = slices.Min(rates)/usual, slices.Min(calmRates)/usual
 	return s
 }

@@ -21,13 +21,13 @@ func TestDisturbance(t *testing.T) {
 	fill(2, 100, 5*time.Millisecond)
 	fill(3, 50, 5*time.Millisecond)
 	s := disturbance(seconds[:4], 2)
-	if s.worst != 50./99 || s.calmWorst != 98./99 || s.perSecond != 75 {
-		t.Errorf("worst %v, before %v, rate %v", s.worst, s.calmWorst, s.perSecond)
+	if s.healthy.worst != 50./99 || s.healthy.calmWorst != 98./99 || s.perSecond != 75 {
+		t.Errorf("worst %v, before %v, rate %v", s.healthy.worst, s.healthy.calmWorst, s.perSecond)
 	}
-	if s.p99 < 5000 || s.calmP99 < 1000 || s.calmP99 > 1200 {
-		t.Errorf("p99 %v, before %v", s.p99, s.calmP99)
+	if s.p99 < 5000 || s.healthy.calmP99 < 1000 || s.healthy.calmP99 > 1200 {
+		t.Errorf("p99 %v, before %v", s.p99, s.healthy.calmP99)
 	}
-	if len(s.seconds) != 4 || s.seconds[1].Stuck || !s.seconds[2].Stuck {
-		t.Errorf("seconds %+v", s.seconds)
+	if len(s.healthy.seconds) != 4 || s.healthy.seconds[1].Stuck || !s.healthy.seconds[2].Stuck {
+		t.Errorf("seconds %+v", s.healthy.seconds)
 	}
 }

@@ -3,7 +3,6 @@ package bench
 import (
 	"fmt"
 	"io"
-	"math"
 	"slices"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -125,15 +124,6 @@ func memoryText(s *Summary) string {
 	return fmt.Sprintf("%.0f", s.Median/1024)
 }
 
-// short formats a value with three significant digits, but keeps all digits before the decimal point.
-func short(v float64) string {
-	decimals := 0
-	if v != 0 {
-		decimals = max(2-int(math.Floor(math.Log10(math.Abs(v)))), 0)
-	}
-	return fmt.Sprintf("%.*f", min(decimals, 3), v)
-}
-
 // comparison names the contenders that the ratios compare.
 func (b Bench) comparison(ratios []Ratio) string {
 	if len(ratios) == 1 {
@@ -176,6 +166,11 @@ Ratio: %s; above 1×, the first is better.
 		}
 	}
 	for _, r := range results {
+		if r.RateShare != nil {
+			r.writeFrozenNote(w)
+		}
+	}
+	for _, r := range results {
 		if r.Allocs != nil {
 			fmt.Fprintf(w, "%s with %s: %s allocations for each of the %s.\n", r.Scenario.Name, r.Broker, short(r.Allocs.Median), r.Scenario.Counts)
 		}
@@ -195,5 +190,15 @@ Ratio: %s; above 1×, the first is better.
 		if c.Missing != "" {
 			fmt.Fprintf(w, "%s is left out: %s.\n", c.Name, c.Missing)
 		}
+	}
+}
+
+// writeFrozenNote writes the results of a scenario with frozen subscribers that have no column in the table.
+func (r Result) writeFrozenNote(w io.Writer) {
+	fmt.Fprintf(w, "%s on %s: the healthy subscriber kept %.1f %% of its rate (%.1f–%.1f %%).\n",
+		r.Scenario.Name, r.Broker, 100*r.RateShare.Median, 100*r.RateShare.Min, 100*r.RateShare.Max)
+	if r.Burst.Median < frozenMessages {
+		fmt.Fprintf(w, "    The limit of %v or %d MiB ended the burst after %.0f of %d messages.\n",
+			frozenMaxTime, frozenMaxMemory/1024, r.Burst.Median, frozenMessages)
 	}
 }

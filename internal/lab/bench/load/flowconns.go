@@ -26,9 +26,9 @@ type flowConns struct {
 var ErrEnded = errors.New("the round has ended")
 
 // connect opens the connections and subscribes. The caller must call closeAll, even after an error.
-func (f Flow) connect(ctx context.Context, d Dialect, addr string) (*flowConns, error) {
+func (f Flow) connect(ctx context.Context, d Dialect, addr string, maxUndelivered int64) (*flowConns, error) {
 	p := &flowConns{flow: f, dialect: d}
-	p.window = newWindow(max(f.subscribers, 1), f.queue != "", f.maxUndelivered(d))
+	p.window = newWindow(max(f.subscribers, 1), f.queue != "", maxUndelivered)
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	// If the flow is cancelled, this call wakes publishers that wait for the window. The AfterFunc below closes the
 	// connections, which ends reads and writes.
