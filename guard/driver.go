@@ -140,6 +140,8 @@ func (d *driver) doLocked(a lines.Action) {
 		m.Silence(a.Side).WakeAt(a.At)
 	case lines.Leave:
 		go g.leave(d.own, a.Loss) // Owned by the transport. Ends with it.
+	case lines.KeepAlive:
+		liveness.KeepAlive(d.own.Conn, a.Loss)
 	case lines.CloseOwn:
 		go d.own.End(a.Loss) // Owned by the transport. Ends with it.
 	case lines.Recheck:

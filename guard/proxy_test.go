@@ -8,13 +8,14 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/internal/failover"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
 
 // These tests need the kernel's acknowledgements, so they run in real time.
 
-// A proxy acknowledges data for a dead server. The guard does not wait for that server.
+// A proxy acknowledges data for a dead server. By default, the guard does not wait for that server.
 func TestDeadServerBehindProxy(t *testing.T) {
 	t.Parallel()
 	first, second := startBroker(t), startBroker(t)
@@ -23,8 +24,10 @@ func TestDeadServerBehindProxy(t *testing.T) {
 	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick}, nats.DontRandomize())
 	r.await(connection.EventConnected, 1)
 	testenv.Must(t, proxy.Vanish())
-	if r.awaitGap(); nc.ConnectedUrl() != second.URL() {
-		t.Errorf("not connected to the other server:\n%v", r)
+	resumed := r.awaitMove("nats://" + proxy.Addr())
+	hasWaited := resumed.At.Sub(resumed.Loss.At) >= failover.DefaultPausedWait
+	if hasWaited || nc.ConnectedUrl() != second.URL() {
+		t.Errorf("not connected to the other server at once:\n%v", r)
 	}
 }
 

@@ -172,6 +172,8 @@ func (v *supervisor) do(a lines.Action) {
 		v.leave(a.Loss, a.IsForced)
 	case lines.Recheck:
 		v.recheck(a)
+	case lines.KeepAlive:
+		liveness.KeepAlive(v.own.nc, a.Loss)
 	case lines.CloseOwn:
 		v.own.abandon(a.Loss)
 	case lines.CloseSpare:

@@ -121,6 +121,7 @@ const (
 	// Recheck dials the address of the own line, which is stale with Loss, and reads the INFO,
 	// until the time At. It ends with Rechecked, or with no event.
 	Recheck
+	KeepAlive  // call liveness.KeepAlive for the own line, which is stale with Loss
 	CloseOwn   // close the own line with Loss; ends with Ended
 	CloseSpare // HasFailed is set if its server should be tried late
 	CloseProbe

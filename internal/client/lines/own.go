@@ -27,8 +27,8 @@ const (
 //
 //	absent     There is an outage, except before the first line. After Ended, the fields still
 //	           describe the old line: replaceOwn needs leaving.hadAll.
-//	open       since is set. The line is stale if there is an outage. Otherwise, replacement and
-//	           recheck are zero. After leaving has begun, Stale closes the line at once.
+//	open       since is set. The line is stale if there is an outage. Otherwise, replacement,
+//	           recheck and pause are zero. After leaving has begun, Stale closes the line at once.
 //	closing    The fields stay as they were. Ended begins the outage, if Stale has not.
 //	promoting  The host adopts, and there is an outage. Only lameDuckSince may be set.
 //
@@ -41,6 +41,7 @@ type ownLine struct {
 	// replacement decides when to close a stale line. It is nil until a server has answered.
 	replacement *liveness.Replacement
 	recheck     recheck
+	pause       pause
 
 	lameDuckSince time.Time // when its server announced lame duck mode, or zero
 }
@@ -86,6 +87,7 @@ func (m *Machine) recordAlive() {
 	}
 	m.own.replacement = nil
 	m.own.recheck = recheck{}
+	m.own.pause = pause{}
 	m.closeProbe()
 	m.resume(liveness.Outage{
 		Cause:     m.outage.loss.Cause,
@@ -175,6 +177,7 @@ func (m *Machine) endStale() {
 		// Another server will answer soon, and must not wait for the recheck.
 		m.beginRecheckOrWake()
 	}
+	m.updatePause()
 	m.updateReplacement()
 	r := m.own.replacement
 	awaitsProbe := !m.cfg.Adopts && m.search.isRunning
@@ -191,7 +194,7 @@ func (m *Machine) endStale() {
 	isReplaced := isDue && hasNextServer
 	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack()
 	switch {
-	case isSearchOver && !m.facts.IsRefused && !m.isInSetPause():
+	case isSearchOver && !m.facts.IsRefused && !m.own.pause.isAwaited:
 		m.closeOwn(m.outage.loss)
 	case isReplaced, isNeedless:
 		mustWait := m.recheckOrWake()
@@ -204,16 +207,22 @@ func (m *Machine) endStale() {
 	}
 }
 
-// isInSetPause reports whether the stale line is within a PausedWait that the user has set. The
-// default does not extend MaxSearch, because programs rely on that close.
-func (m *Machine) isInSetPause() bool {
-	wait := m.facts.PausedWait
-	isPaused := liveness.MayBePaused(m.outage.loss, m.facts.TCP)
-	return wait.IsSet && isPaused && m.now.Sub(m.outage.since) < wait.Length
+// updatePause decides about a stale line whose server may be paused.
+func (m *Machine) updatePause() {
+	before := m.own.pause
+	server := m.facts.Lines[merge.Own].Server
+	m.own.pause = pauseOf(&m.facts, server, m.outage.loss, m.now.Sub(m.outage.since))
+	if m.own.pause == (pause{}) {
+		return
+	}
+	if before == (pause{}) {
+		m.do(Action{Kind: KeepAlive, Loss: m.outage.loss})
+	}
+	m.wakeAt(m.now.Add(pausePollInterval))
 }
 
-// updateReplacement passes the server that has answered to the replacement. The wait counts from
-// the first answer.
+// updateReplacement passes the server that has answered to the replacement. The default wait
+// counts from the first answer.
 func (m *Machine) updateReplacement() {
 	if m.probe.isOpen() && m.now.Sub(m.probe.answeredAt) >= ProbeLife {
 		m.closeProbe()

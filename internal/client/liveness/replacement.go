@@ -31,6 +31,9 @@ func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence) bool {
 	d := &r.decision
 	d.Old, d.New, d.SilentSince, d.Answered = r.Old, r.New, r.SilentSince, r.Answered
 	d.MaxPause, d.IsPauseSet = r.PausedWait.Length, r.PausedWait.IsSet
+	if r.PausedWait.IsSet { // it counts from the loss, like the wait for the only server
+		d.MaxPause -= r.Answered.Sub(r.Loss.At)
+	}
 	d.Acknowledged = MayBePaused(r.Loss, tcp)
 	return d.Due(now, failover.TCP{
 		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,

@@ -8,6 +8,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
+	"vigil/internal/failover"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
@@ -27,7 +28,9 @@ func TestSubscriberBehindProxy(t *testing.T) {
 	defer s.Close()
 	second.Heal(t)
 	testenv.Must(t, proxy.Vanish())
-	if e := events.Nth(t, connection.EventResumed, 1); e.Server != second.URL() {
-		t.Errorf("not connected to the other broker: %v", e)
+	e := events.Nth(t, connection.EventResumed, 1)
+	hasWaited := e.At.Sub(e.Loss.At) >= failover.DefaultPausedWait
+	if hasWaited || e.Server != second.URL() {
+		t.Errorf("not connected to the other broker at once: %v", e)
 	}
 }

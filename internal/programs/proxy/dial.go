@@ -51,21 +51,22 @@ func newDialer(cfg Config, st *status) (*dialer, error) {
 	}, nil
 }
 
-func (d *dialer) newSearch(ctx context.Context, r search.Request) *search.Search[*server] {
+// newSearch prepares a search. isPaused is search.Host.IsPaused, and may be nil.
+func (d *dialer) newSearch(ctx context.Context, r search.Request, isPaused func(search.Target) bool) *search.Search[*server] {
 	targets := d.servers.targets
 	if d.shuffle {
 		seed := maphash.MakeSeed()
 		targets = func(ctx context.Context) []search.Target { return d.servers.shuffledTargets(ctx, seed) }
 	}
 	return search.New(ctx, r, search.Host[*server]{
-		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true,
+		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true, IsPaused: isPaused,
 		Targets: targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
 	})
 }
 
 // find returns the first server that answers, or nil if ctx ends before.
 func (d *dialer) find(ctx context.Context) *server {
-	s := d.newSearch(ctx, search.Request{})
+	s := d.newSearch(ctx, search.Request{}, nil)
 	defer s.Stop()
 	return s.Find()
 }

@@ -99,6 +99,8 @@ func (d *driver) do(a lines.Action) {
 		s.tasks.Go(func() { s.leaveLameDuck(a.Loss) })
 	case lines.Recheck:
 		s.tasks.Go(func() { d.recheck(a) })
+	case lines.KeepAlive:
+		liveness.KeepAlive(s.server.Conn, a.Loss)
 	case lines.CloseOwn:
 		s.leaveServer(a.Loss)
 	case lines.ReportLost:
@@ -117,7 +119,7 @@ func (d *driver) do(a lines.Action) {
 
 func (d *driver) startSearch(r search.Request) {
 	if d.search == nil {
-		d.search = d.session.proxy.dialer.newSearch(d.session.ctx, r)
+		d.search = d.session.proxy.dialer.newSearch(d.session.ctx, r, d.isPaused)
 	}
 	running := d.search
 	d.session.tasks.Go(func() {
@@ -130,6 +132,12 @@ func (d *driver) startSearch(r search.Request) {
 			}
 		})
 	})
+}
+
+func (d *driver) isPaused(t search.Target) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return t.Address == d.session.server.address && d.machine != nil && d.machine.LimitsAttempts()
 }
 
 func (d *driver) recheck(a lines.Action) {

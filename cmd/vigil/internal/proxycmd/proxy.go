@@ -30,7 +30,6 @@ type proxyFlags struct {
 	connect.Flags
 	listen, health string
 	expect         string
-	pausedWait     time.Duration
 	shuffle, check bool
 }
 
@@ -75,11 +74,20 @@ has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
 	flags.Var(cli.List(&f.expect), "expect", "connection `names` of the programs that must be connected, separated by commas; for the alert ProgramMissing")
-	flags.Var(cli.Time(&f.pausedWait, 0), "paused-wait", "how long to wait for a paused server (default: 5s, and only while a server answers at another address); 0 for no wait")
+	flags.Var(cli.Time(new(time.Duration), 0), "paused-wait", "how long to wait for a paused server (default: 5s, and only while a server answers at another address); 0 for no wait")
 	flags.BoolVar(&f.shuffle, "shuffle", false, "spread the clients over the servers, in place of trying them in the given order")
 	flags.BoolVar(&f.check, "check", false, "only connect to the servers, with TLS but without a login; exit with 0 if one can be used, else 1")
 	cli.AddVariables(cmd, variablePrefix) // after all flags
 	return cmd
+}
+
+// pausedWaitOf returns proxy.Config.PausedWait, where 0 is the default. For the flag, 0 is no wait.
+func pausedWaitOf(cmd *cobra.Command) time.Duration {
+	wait, _ := cmd.Flags().GetDuration("paused-wait") // fails only without such a flag
+	if wait == 0 && cmd.Flags().Changed("paused-wait") {
+		return -1
+	}
+	return wait
 }
 
 func (f *proxyFlags) run(cmd *cobra.Command) error {
@@ -91,10 +99,7 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	cfg := proxy.Config{Servers: servers.URLs, Name: f.Name, Shuffle: f.shuffle, TLS: servers.TLS, TLSFirst: servers.TLSFirst, Heartbeat: servers.Heartbeat, PausedWait: f.pausedWait, OnEvent: f.printEvent}
-	if f.pausedWait == 0 && cmd.Flags().Changed("paused-wait") {
-		cfg.PausedWait = -1
-	}
+	cfg := proxy.Config{Servers: servers.URLs, Name: f.Name, Shuffle: f.shuffle, TLS: servers.TLS, TLSFirst: servers.TLSFirst, Heartbeat: servers.Heartbeat, PausedWait: pausedWaitOf(cmd), OnEvent: f.printEvent}
 	if cfg.Listen, err = listenAddress("--listen", f.listen); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package proxycmd
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"vigil/internal/programs/cli"
 )
@@ -58,6 +59,16 @@ func TestWarningsForMistypedVariables(t *testing.T) {
 		got := strings.Join(cli.VariableWarnings(Proxy(), variablePrefix, []string{entry}), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") {
 			t.Errorf("%s: got %q, want %q", entry, got, want)
+		}
+	}
+}
+
+func TestPausedWaitIsSetOnlyIfGiven(t *testing.T) {
+	for args, want := range map[string]time.Duration{"": 0, "--paused-wait 0": -1, "--paused-wait 5s": 5 * time.Second} {
+		cmd := Proxy()
+		err := cmd.ParseFlags(strings.Fields(args))
+		if got := pausedWaitOf(cmd); got != want || err != nil {
+			t.Errorf("%q: got %v, %v; want %v", args, got, err, want)
 		}
 	}
 }
