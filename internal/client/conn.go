@@ -52,12 +52,13 @@ type conn struct {
 type login struct {
 	address     string // the address that was dialled
 	serverID    liveness.ServerID
-	tls         *tls.Conn // nil for plain text
-	tlsVersion  string    // "TLS 1.3" or the like, "" for plain text
-	identity    string    // source of the credentials, for error texts
-	connectLine int       // size of the CONNECT line, 0 before it is made
-	confirmedAt time.Time // when the PONG arrived
-	peerHeardAt time.Time // when the broker last received data on the previous connection, or zero; guarded by core.mu
+	timeout     time.Duration // the longest time without progress after INFO
+	tls         *tls.Conn     // nil for plain text
+	tlsVersion  string        // "TLS 1.3" or the like, "" for plain text
+	identity    string        // source of the credentials, for error texts
+	connectLine int           // size of the CONNECT line, 0 before it is made
+	confirmedAt time.Time     // when the PONG arrived
+	peerHeardAt time.Time     // when the broker last received data on the previous connection, or zero; guarded by core.mu
 }
 
 // outbound is the sender's part of a connection.

@@ -63,8 +63,7 @@ func (d *dialer) lookUp(ctx context.Context, s server) (addresses []string, ende
 // attempt is one attempt to connect to a server, up to the first PONG.
 type attempt struct {
 	server
-	connected       func()        // called when TCP has connected; may be nil
-	progressTimeout time.Duration // the longest time without progress
+	search search.Attempt
 }
 
 // result is a connection, or the reason why the attempt failed.
@@ -116,11 +115,9 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			latestBegan, ticked = time.Now(), 0
 			anyConnected.Store(false)
 			forAddress := *a
-			forAddress.connected = func() {
+			forAddress.search.Connected = func() {
 				anyConnected.Store(true)
-				if a.connected != nil {
-					a.connected()
-				}
+				a.search.Connected()
 			}
 			sockets := new(dialSockets)
 			latestSockets = sockets
@@ -131,7 +128,7 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 		if len(tried)+len(untried) == 0 && lookedUp == nil { // the DNS lookup found no address
 			_, err := d.dns.Result(a.address)
 			// The error is that of the lookup. The text about the name server replaces it only after a timeout.
-			return d.failedResult(ctx, a, cmp.Or(err, errNoAddress), search.NotListening, "the name server does not answer", d.exceededLimit(a))
+			return d.failedResult(ctx, a, cmp.Or(err, errNoAddress), search.NotListening, "the name server does not answer", d.attemptTimeout())
 		}
 		allTried, someFailed := len(untried) == 0, furthest.loss != nil
 		allEnded := allTried && running == 0
@@ -157,7 +154,7 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			next = true
 		case <-ctx.Done():
 			if running == 0 {
-				return d.failedResult(ctx, a, ctx.Err(), search.NoAnswer, "the name server does not answer", d.exceededLimit(a))
+				return d.failedResult(ctx, a, ctx.Err(), search.NoAnswer, "the name server does not answer", d.attemptTimeout())
 			}
 			running--
 			return <-results // it comes at once, since ctx is done
@@ -192,15 +189,15 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 // it returns a connection, the reader and the writer run, but not the watcher.
 func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, sockets *dialSockets) result {
 	dialCtx := ctx
-	// TCP must connect within progressTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then only
-	// ctx limits the dial.
+	// TCP must connect within DefaultAttemptTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then
+	// only ctx limits the dial.
 	if d.cfg.Dial == nil {
 		var stop func()
-		dialCtx, stop = withDialTimeout(ctx, a.progressTimeout, sockets)
+		dialCtx, stop = withDialTimeout(ctx, DefaultAttemptTimeout, sockets)
 		defer stop()
 	} else if d.cfg.AttemptTimeout == 0 { // a custom Dial, which may need a context with a deadline
 		var cancel context.CancelFunc
-		dialCtx, cancel = context.WithTimeoutCause(ctx, a.progressTimeout, errOverdue)
+		dialCtx, cancel = context.WithTimeoutCause(ctx, DefaultAttemptTimeout, errOverdue)
 		defer cancel()
 	}
 	nc, err := d.open(dialCtx, address, sockets)
@@ -211,25 +208,19 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, so
 		if timedOut || unreachable(err) {
 			outcome = search.NoAnswer
 		}
-		limit := a.progressTimeout
+		limit := DefaultAttemptTimeout
 		if ctx.Err() != nil {
-			limit = d.exceededLimit(a)
+			limit = d.attemptTimeout()
 		}
 		return d.failedResult(dialCtx, a, err, outcome, "the address does not answer", limit)
 	}
 	connected := time.Now()
 	c := newConn(d.core, nc, a.server)
 	c.login.address = address
-	if a.connected != nil {
-		a.connected()
-	}
-	if a.progressTimeout > DefaultAttemptTimeout {
-		// The client may wait long for INFO, and sends nothing before it. Without keep-alive, it would not detect that
-		// the host was restarted meanwhile.
-		defer keepAlive(nc)()
-	}
-	stop := c.expectProgress(ctx, a.progressTimeout, d.cfg.AttemptTimeout != 0)
-	connect, stage, err := d.prepare(ctx, c, a)
+	a.search.Connected()
+	limit := &loginLimit{conn: c, attempt: a.search, noInfoStage: d.noInfoStage()}
+	stop := limit.enforce(ctx)
+	connect, stage, err := d.prepare(ctx, c, limit.recordInfo)
 	if err == nil {
 		stage = "INFO came, but no PONG"
 		c.in.noSubs.Store(true)
@@ -244,10 +235,11 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, so
 	c.fail(err) // no effect if it was closed before
 	c.wg.Wait()
 	if errors.Is(c.loss.Err, errOverdue) {
-		c.loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(d.exceededLimit(a)))
+		c.loss.Err = timeoutError(stage, cmp.Or(d.cfg.AttemptTimeout, limit.current()))
 	}
 	end := attemptEnd{loss: c.loss, took: c.loss.At.Sub(connected), info: c.info != nil, tlsFirst: d.cfg.TLSFirst}
 	end.usesTLS = d.requiresTLS() || end.info && c.info.TLSRequired
+	end.isVigil = end.info && c.info.ReportsSilence
 	return result{attempt: a, loss: c.loss, outcome: end.outcome()}
 }
 
@@ -258,17 +250,17 @@ func (d *dialer) failedResult(ctx context.Context, a *attempt, err error, outcom
 	if ctx.Err() != nil {
 		loss.Cause, loss.Err = d.whyEnded(ctx)
 		if errors.Is(loss.Err, errOverdue) {
-			loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(limit))
+			loss.Err = timeoutError(stage, limit)
 		}
 	}
 	return result{attempt: a, loss: loss, outcome: outcome}
 }
 
-// exceededLimit returns the limit that an attempt has exceeded: AttemptTimeout if it is set, otherwise the longest time
-// without progress.
-func (d *dialer) exceededLimit(a *attempt) time.Duration {
-	if d.cfg.AttemptTimeout > 0 {
-		return d.cfg.AttemptTimeout
-	}
-	return a.progressTimeout
+func timeoutError(stage string, limit time.Duration) error {
+	return fmt.Errorf("%s within %s", stage, humantime.Text(limit))
+}
+
+// attemptTimeout returns the limit that an attempt has exceeded if it ends before TCP has connected.
+func (d *dialer) attemptTimeout() time.Duration {
+	return cmp.Or(d.cfg.AttemptTimeout, DefaultAttemptTimeout)
 }

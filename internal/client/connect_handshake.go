@@ -15,22 +15,19 @@ import (
 //
 // If prepare fails, stage describes how far the attempt came. After a timeout, the caller appends the limit to it:
 // "connected, but no INFO came within 2 s".
-func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt) (connect []byte, stage string, err error) {
+func (d *dialer) prepare(ctx context.Context, c *conn, onInfo func()) (connect []byte, stage string, err error) {
 	if d.cfg.TLSFirst && c.login.tls == nil {
 		if err := d.handshake(c); err != nil {
 			return nil, "connected, but the TLS handshake did not end", err
 		}
 	}
 	if err := c.awaitInfo(); err != nil {
-		stage = "connected, but no INFO came"
-		mayWantTLSFirst := d.requiresTLS() && !d.cfg.TLSFirst // the server may be waiting for a TLS handshake
-		if mayWantTLSFirst {
-			// Give the same hint in both cases.
-			stage += ", as with a broker that wants TLS first," // after a timeout; " within 2 s" follows
-			err = &endBeforeInfo{err}                           // if the server has closed the connection
+		if d.mayNeedTLSFirst() {
+			err = &endBeforeInfo{err}
 		}
-		return nil, stage, err
+		return nil, d.noInfoStage(), err
 	}
+	onInfo()
 	if err := d.encrypt(c); err != nil {
 		return nil, "INFO came, but the TLS handshake did not end", err
 	}
@@ -40,6 +37,16 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt) (connect []by
 		return nil, "INFO came, but Config.Auth returned no credentials", err
 	}
 	return connect, "", nil
+}
+
+// mayNeedTLSFirst reports whether a server that sends no INFO may be waiting for a TLS handshake.
+func (d *dialer) mayNeedTLSFirst() bool { return d.requiresTLS() && !d.cfg.TLSFirst }
+
+func (d *dialer) noInfoStage() string {
+	if d.mayNeedTLSFirst() {
+		return "connected, but no INFO came, as with a broker that wants TLS first,"
+	}
+	return "connected, but no INFO came"
 }
 
 // identify returns the ID of the server at an address, or "" if no INFO arrives before ctx ends. It does not log in.

@@ -42,7 +42,7 @@ func (d *dialer) open(ctx context.Context, address string, sockets *dialSockets)
 	timer := time.NewTicker(dialAgain)
 	defer timer.Stop()
 	for running := 0; ; {
-		if running < maxDials {
+		if running < maxDials && !sockets.isAnyConnected() { // in a busy program, a dial returns late
 			running++
 			// Owned by this call, which waits for it. Ends when its dial has ended, at the latest when
 			// ctx is done.

@@ -18,6 +18,7 @@ type attemptEnd struct {
 	info     bool          // INFO has arrived
 	tlsFirst bool          // the TLS handshake comes before INFO
 	usesTLS  bool          // the attempt includes a TLS handshake
+	isVigil  bool          // the server is Vigil's broker
 }
 
 // outcome returns the result of the attempt.
@@ -40,7 +41,7 @@ func (e attemptEnd) outcome() search.Outcome {
 		return search.NotListening
 	case !e.info && !e.tlsFirst: // such as a proxy that has not reached its server
 		return search.NoInfo
-	case e.usesTLS:
+	case e.usesTLS && !e.isVigil: // Vigil's broker serves the newest handshake first, so a long wait gains nothing
 		return search.UnfinishedTLS
 	}
 	return search.Unfinished

@@ -35,6 +35,7 @@ func TestOutcome(t *testing.T) {
 		{"a process that is stopped", attemptEnd{loss: &connection.Loss{Cause: connection.CauseTimeout, Err: errOverdue}, took: late}, search.NoInfo},
 		{"no time for the login", attemptEnd{loss: &connection.Loss{Cause: connection.CauseAuth, Text: "Authentication Timeout"}, took: late, info: true}, search.Unfinished},
 		{"no time for TLS", attemptEnd{loss: reset, took: late, info: true}, search.Unfinished},
+		{"no time for TLS at Vigil's broker", attemptEnd{loss: reset, took: late, info: true, usesTLS: true, isVigil: true}, search.Unfinished},
 		{"no time for TLS before INFO", attemptEnd{loss: reset, took: late, tlsFirst: true}, search.Unfinished},
 		{"no time for a signature", attemptEnd{loss: reset, took: late, info: true, usesTLS: true}, search.UnfinishedTLS},
 		{"no PONG", attemptEnd{loss: &connection.Loss{Cause: connection.CauseTimeout, Err: errOverdue}, took: late, info: true}, search.Unfinished},

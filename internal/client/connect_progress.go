@@ -16,15 +16,22 @@ import (
 // acknowledges none of ours. If hasFixedTimeout is true, it closes c only when ctx ends. stop ends the check, and waits
 // for its goroutine.
 func (c *conn) expectProgress(ctx context.Context, timeout time.Duration, hasFixedTimeout bool) (stop func()) {
+	return c.watchProgress(ctx, func(silence time.Duration) bool { return hasFixedTimeout || silence < timeout })
+}
+
+// progressInterval is long, since each check costs system calls, and thousands of attempts may be in progress.
+const progressInterval = DefaultAttemptTimeout / 2
+
+// watchProgress is expectProgress with a variable limit. It calls check with the time since the last progress.
+func (c *conn) watchProgress(ctx context.Context, check func(silence time.Duration) (mayStayOpen bool)) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	// Owned by the caller. Ends when stop is called, which waits for it.
 	go func() {
 		defer close(ended)
-		// The interval is long, since each check costs system calls, and thousands of attempts may be in progress.
-		tick := time.NewTicker(timeout / 2)
-		defer tick.Stop()
 		count := int64(-1) // progressCount at the last check, -1 before the first one
 		progressAt, checkedAt := time.Now(), time.Now()
+		tick := time.NewTicker(progressInterval)
+		defer tick.Stop()
 		for {
 			select {
 			case <-done:
@@ -46,12 +53,13 @@ func (c *conn) expectProgress(ctx context.Context, timeout time.Duration, hasFix
 				progressAt = now // the server made progress at some time since the last check, perhaps just now
 			}
 			count = n
-			wasPaused := now.Sub(checkedAt) > timeout*3/4
+			wasPaused := now.Sub(checkedAt) > progressInterval*3/2
 			if wasPaused || c.isReaderLate() {
 				progressAt = now
 			}
 			checkedAt = now
-			if now.Sub(progressAt) >= timeout && !hasFixedTimeout {
+			mayStayOpen := check(now.Sub(progressAt))
+			if !mayStayOpen {
 				c.close(&connection.Loss{Cause: connection.CauseTimeout, Err: errOverdue})
 				return
 			}

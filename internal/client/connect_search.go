@@ -111,19 +111,17 @@ func (s *serverSearch) try(ctx context.Context, a search.Attempt) (*conn, *searc
 	if !isListed {
 		return nil, &search.Failure{Outcome: search.NotListening, Err: errNotAnnounced}
 	}
-	connected := a.Connected
 	// A single attempt must report its error in time. With Config.Dial, equal addresses may be different servers.
 	if !s.once && d.cfg.Dial == nil {
 		recordConnected, release := processSlots.acquire(ctx, a.Address)
 		defer release()
-		connected = func() {
+		connected := a.Connected
+		a.Connected = func() {
 			recordConnected()
-			a.Connected()
+			connected()
 		}
 	}
-	r := d.dial(ctx, &attempt{
-		server: e.server, connected: connected, progressTimeout: a.Login,
-	})
+	r := d.dial(ctx, &attempt{server: e.server, search: a})
 	switch {
 	case r.conn == nil:
 		if ctx.Err() != nil {

@@ -69,6 +69,7 @@
 //	connect_url            the URLs of servers
 //	connect_open           TCP, with parallel dials while the host does not answer
 //	connect_progress       ends an attempt that makes no progress
+//	connect_limit          applies the time limits of package search to a login
 //	connect_handshake      everything before CONNECT
 //	connect_tls            TLS, and which announced servers to trust
 //	connect_login          CONNECT and its credentials
@@ -160,7 +161,7 @@
 //
 // The wait before the next attempt depends on the work that a failed attempt costs the server. The wait is short if no
 // process listens, and longer if the server began a TLS handshake and did not finish it. By default, an attempt has no
-// fixed time limit. It fails after 2 s without progress, or after up to 15 s if the server was slow before.
+// fixed time limit. It fails after 2 s without progress, or after up to 15 s if the server was down or slow.
 //
 // # Many clients
 //

@@ -18,7 +18,9 @@ func (rx *receiver) subscribeAll(ctx context.Context, c *conn) bool {
 		ctx, cancel = context.WithTimeoutCause(ctx, rx.cfg.AttemptTimeout, errOverdue)
 		defer cancel()
 	}
-	stop := c.expectProgress(ctx, max(rx.cfg.AttemptTimeout, DefaultAttemptTimeout), hasFixedTimeout)
+	// Soon after the login, the server may still be busy with a crowd. A spare line may have logged in hours ago.
+	queueTime := c.login.timeout - time.Since(c.login.confirmedAt)
+	stop := c.expectProgress(ctx, max(rx.cfg.AttemptTimeout, DefaultAttemptTimeout, queueTime), hasFixedTimeout)
 	err := c.confirm(func(dst []byte) []byte { return rx.appendRestoreOps(c, dst) })
 	stop()
 	if err == nil && !c.isClosed() {

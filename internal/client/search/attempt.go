@@ -12,23 +12,26 @@ import (
 // but it counts as failed, and the address is tried again in parallel. Without Host.Overlaps, Try reports the lateness.
 type Attempt struct {
 	Target
-	Timeouts
+	// LateAfter is the time without progress after which a connection that has no INFO yet is late.
+	LateAfter time.Duration
 	// Connected must be called when TCP has connected.
 	Connected func()
-	// Late reports that the server has sent nothing within Timeouts.Answer. If the attempt may continue, call Late again
-	// from time to time. Only the oldest attempt at an address may, for at most maxQueueTime.
-	Late func(err error) (mayContinue bool)
+	// Late reports a silence of LateAfter or more. If the connection may stay open, call Late again from time to time.
+	// Only that of the oldest attempt at an address may, for at most maxQueueTime.
+	Late func(silence time.Duration, err error) (mayStayOpen bool)
 	// Answered reports the server's INFO. It ends the other attempts at this address, so that the server gets one login.
-	Answered func()
+	// It returns the longest time without progress from now on, until the subscriptions are confirmed.
+	Answered func() (loginTimeout time.Duration)
 }
 
 // attempt is a call of Host.Try.
 type attempt struct {
 	// Fixed after construction.
-	target  Target
-	began   time.Time
-	isExtra bool // an older attempt at this address was open when it began
-	cancel  context.CancelFunc
+	target   Target
+	began    time.Time
+	isExtra  bool // an older attempt at this address was open when it began
+	timeouts timeouts
+	cancel   context.CancelFunc
 
 	isConnected, isLate, hasAnswer atomic.Bool
 
@@ -60,37 +63,35 @@ const (
 )
 
 // try makes an attempt, and reports its end.
-func (r *round[C]) try(ctx context.Context, a *attempt, timeouts Timeouts) {
+func (r *round[C]) try(ctx context.Context, a *attempt) {
 	conn, failure := r.host.Try(ctx, Attempt{
 		Target:    a.target,
-		Timeouts:  timeouts,
+		LateAfter: a.timeouts.late,
 		Connected: func() { a.isConnected.Store(true) },
-		Answered:  func() { r.reportAnswer(ctx, a) },
-		Late: func(err error) bool {
-			mayContinue := !r.plan.request.Once && a.mayKeepPlace()
-			if mayContinue {
-				r.reportLate(ctx, a, Failure{NoInfo, err})
-			}
-			return mayContinue
-		},
+		Late:      func(silence time.Duration, err error) bool { return r.reportSilence(ctx, a, silence, err) },
+		Answered:  func() time.Duration { return r.reportAnswer(ctx, a) },
 	})
 	a.cancel()
 	r.reports <- report[C]{attempt: a, kind: attemptEnded, conn: conn, failure: failure}
 }
 
-// mayKeepPlace reports whether a silent connection may stay open. If a name has several addresses, another connection of
-// the same attempt may have an answer.
-func (a *attempt) mayKeepPlace() bool {
-	return !a.isExtra && !a.hasAnswer.Load() && time.Since(a.began) < maxQueueTime
+func (r *round[C]) reportSilence(ctx context.Context, a *attempt, silence time.Duration, err error) (mayStayOpen bool) {
+	// If a name has several addresses, another connection of the same attempt may have an answer.
+	isNeeded := !a.isExtra && !a.hasAnswer.Load()
+	if !isNeeded || silence >= maxQueueTime || r.plan.request.Once {
+		return false
+	}
+	r.reportLate(ctx, a, Failure{NoInfo, err})
+	return true
 }
 
 // watch reports when an attempt is late: see Host.Overlaps. Until TCP connects, an attempt costs the server nothing, and
 // is repeated sooner.
-func (r *round[C]) watch(ctx context.Context, a *attempt, lateAfter time.Duration) {
-	first := min(lateAfter, maxWaitLater)
+func (r *round[C]) watch(ctx context.Context, a *attempt) {
+	first := min(a.timeouts.late, maxWaitLater)
 	sleep(ctx, first+r.host.LinkTime)
 	if a.isConnected.Load() {
-		sleep(ctx, lateAfter-first)
+		sleep(ctx, a.timeouts.late-first)
 		for ctx.Err() == nil && r.host.IsPaused != nil && r.host.IsPaused(a.target) {
 			sleep(ctx, ParallelDelay)
 		}
@@ -107,11 +108,15 @@ func (r *round[C]) reportLate(ctx context.Context, a *attempt, f Failure) {
 	}
 }
 
-func (r *round[C]) reportAnswer(ctx context.Context, a *attempt) {
+func (r *round[C]) reportAnswer(ctx context.Context, a *attempt) (loginTimeout time.Duration) {
 	a.hasAnswer.Store(true)
 	if a.isExtra || a.isLate.Load() { // otherwise it is the only attempt at its address
 		r.send(ctx, report[C]{attempt: a, kind: attemptAnswered})
 	}
+	if a.isLate.Load() { // the login must pass the same queue
+		return maxQueueTime
+	}
+	return a.timeouts.login
 }
 
 func (r *round[C]) send(ctx context.Context, rep report[C]) {

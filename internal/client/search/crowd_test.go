@@ -60,7 +60,7 @@ func (m crowdModel) run(seed uint64) time.Duration {
 			if signed.Sub(a.at) <= modelTLSTimeout {
 				continue
 			}
-			result, took = UnfinishedTLS, min(signed.Sub(a.at), a.plan.Timeouts(address).Login)
+			result, took = UnfinishedTLS, min(signed.Sub(a.at), a.plan.timeouts(address, false).login)
 			if m.closesInTime {
 				took = modelTLSTimeout
 			}

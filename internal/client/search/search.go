@@ -196,13 +196,13 @@ func (r *round[C]) begin(ctx context.Context, t Target) {
 	a := &attempt{target: t, began: time.Now(), cancel: cancel}
 	a.isExtra = slices.ContainsFunc(r.open, a.competesWith)
 	r.plan.Begin(t.Address, a.began)
+	a.timeouts = r.plan.timeouts(t.Address, r.host.Overlaps)
 	r.latest, r.open = a, append(r.open, a)
 	// Owned by the round, which receives its last report. Ends with the attempt.
-	go r.try(ctx, a, r.plan.Timeouts(t.Address))
+	go r.try(ctx, a)
 	if r.host.Overlaps {
-		lateAfter := r.plan.lateAfter(t.Address, firstOverlap)
 		// Owned by the round, which waits for it. Ends with the attempt at the latest.
-		r.watchers.Go(func() { r.watch(ctx, a, lateAfter) })
+		r.watchers.Go(func() { r.watch(ctx, a) })
 	}
 }
 

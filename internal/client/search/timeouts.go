@@ -15,27 +15,27 @@ const (
 	maxQueueTime = 15 * time.Second
 )
 
-// Timeouts has the longest times without progress after TCP has connected.
-type Timeouts struct {
-	Answer time.Duration // before the server's first data; the attempt is then late
-	Login  time.Duration // from then on, until the subscriptions are confirmed; the attempt then fails
+// timeouts has the time limits of one attempt.
+type timeouts struct {
+	late  time.Duration // before INFO; it doubles with each attempt at the address
+	login time.Duration // after INFO
 }
 
-// Timeouts returns the timeouts for the attempt that has just begun.
-func (p *Plan) Timeouts(address string) Timeouts {
-	t := Timeouts{Answer: p.lateAfter(address, FirstProgressTimeout), Login: FirstProgressTimeout}
-	switch e := p.entry(address); {
+// timeouts returns the limits for the attempt that has just begun. overlaps is Host.Overlaps.
+func (p *Plan) timeouts(address string, overlaps bool) timeouts {
+	e := p.entry(address)
+	first := FirstProgressTimeout
+	if overlaps {
+		first = firstOverlap
+	}
+	t := timeouts{late: doubled(first, e.attempts-1, silentRetry), login: FirstProgressTimeout}
+	switch {
 	case e.wasDown: // all clients return at once, and one that left the queue would cause the same work again
-		t.Login = maxQueueTime
+		t.login = maxQueueTime
 	case e.outcome.isBusy():
-		t.Login = doubled(FirstProgressTimeout, e.same, maxQueueTime)
+		t.login = doubled(FirstProgressTimeout, e.same, maxQueueTime)
 	}
 	return t
-}
-
-// lateAfter returns when the attempt that has just begun is late. The time doubles with each attempt at the address.
-func (p *Plan) lateAfter(address string, first time.Duration) time.Duration {
-	return doubled(first, p.entry(address).attempts-1, silentRetry)
 }
 
 func doubled(d time.Duration, times int, limit time.Duration) time.Duration {
