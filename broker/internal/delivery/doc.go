@@ -21,7 +21,10 @@
 //
 // If all messages of a batch go to the same subscribers, the publisher encodes the output only once for all subscriptions
 // with the same subscription ID (sid), and sends these bytes to each of them. Instances of one program usually have the same
-// sid. If no two subscribers have the same one, the publisher does not use this. See fanout.go.
+// sid. See fanout.go.
+//
+// A subscriber lags if much output waits in its outbox. It gets no copy of a message that has several receivers. The publisher
+// stores that message once, without a sid, and stages references to it. See lagging.go.
 //
 // # Queue groups
 //

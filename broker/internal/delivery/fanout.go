@@ -15,13 +15,20 @@ import (
 //
 //	batch to one subject ──► copy for sid 1 ──► the outbox of each client with sid 1
 //	                    └──► copy for sid 7 ──► the outbox of each client with sid 7
+//	                    └──► the spool ───────► the outbox of each client that lags, with any sid
 //
 // Until the copies are sent, the publisher holds a ticket for the outbox of every
 // subscriber: it has announced output (see outbox.Ticket). If a message of the batch goes to
 // other subscribers, splitFanOut first moves the shared output to the subscribers' own
 // buffers. So each subscriber gets a publisher's messages in order.
 type fanOut struct {
-	copies []sharedCopy
+	copies     []sharedCopy
+	longestSID string
+
+	// The other fields are for the current batch.
+	needed     []*sharedCopy // the copies for subscribers that do not lag
+	hasLagging bool
+	runs       *stagedRuns // the messages for subscribers that lag, with longestSID
 	// tally counts the messages in each copy, and their bytes.
 	tally tally
 }
@@ -30,13 +37,13 @@ type fanOut struct {
 type sharedCopy struct {
 	start   string // how each MSG line begins, such as "MSG orders.new 1 "
 	targets []*target
+	readers int    // the number of targets that do not lag in this batch
 	buf     []byte // the messages of the batch
 	// size is the length of buf in the last batch. The next buffer gets this size.
 	size int
 }
 
-// newFanOut returns a fanOut for the subscribers of r. It returns nil if no two of them have the
-// same sid, because then a fanOut saves nothing. It also returns nil if they cannot share a copy
+// newFanOut returns a fanOut for the subscribers of r. It returns nil if they cannot share a copy
 // of a message. They cannot share one if there are:
 //
 //   - queue groups, because only one member gets a message
@@ -65,14 +72,49 @@ func newFanOut(publisher *Endpoint, r *route) *fanOut {
 		}
 		c := &f.copies[i]
 		c.targets = append(c.targets, t)
-	}
-	if len(f.copies) == len(r.plain) {
-		return nil
+		if sid := t.sub.SID(); len(sid) > len(f.longestSID) {
+			f.longestSID = sid
+		}
 	}
 	return f
 }
 
-// tryFanOut makes the publisher collect the batch in f. It leaves p.fan nil if f cannot be
+// plan finds the copies that the batch needs. It reports whether f saves work: two subscribers have the same sid, or one lags.
+func (f *fanOut) plan() (savesWork bool) {
+	f.needed, f.hasLagging = f.needed[:0], false
+	for i := range f.copies {
+		c := &f.copies[i]
+		c.readers = 0
+		for _, t := range c.targets {
+			if t.stage.lags {
+				f.hasLagging = true
+			} else {
+				c.readers++
+			}
+		}
+		if c.readers > 0 {
+			f.needed = append(f.needed, c)
+		}
+		savesWork = savesWork || c.readers > 1
+	}
+	return savesWork || f.hasLagging
+}
+
+// stageRuns adds the messages of the batch to the stage of a subscriber that lags.
+func (f *fanOut) stageRuns(t *target) {
+	for _, r := range f.runs.list {
+		t.stage.runs = t.stage.runs.add(r, t.sub.SID())
+	}
+}
+
+func (f *fanOut) endBatch() {
+	if f.runs != nil {
+		f.runs.free()
+	}
+	f.runs, f.tally = nil, tally{}
+}
+
+// tryFanOut makes the publisher collect the batch in f. It leaves p.fan nil if f saves no work, or cannot be
 // used: the batch already has messages that were not collected in f, or a subscription
 // has ended or has a maximum number of messages.
 func (p *publisher) tryFanOut(f *fanOut) {
@@ -95,7 +137,10 @@ func (p *publisher) tryFanOut(f *fanOut) {
 			}
 		}
 	}
-	p.fan = f
+	savesWork := f.plan()
+	if savesWork {
+		p.fan = f
+	}
 }
 
 // stageShared appends a message to each copy. If a copy has become large, stageShared
@@ -103,8 +148,12 @@ func (p *publisher) tryFanOut(f *fanOut) {
 func (p *publisher) stageShared(op *wire.Op) {
 	f, full := p.fan, false
 	f.tally.addMessage(op.Content)
-	for i := range f.copies {
-		c := &f.copies[i]
+	if f.hasLagging {
+		run := p.sharing.runOf(op, false) // a message with Tail has no headers
+		f.runs = f.runs.add(*run, f.longestSID)
+		full = f.runs.bytes >= stageFull
+	}
+	for _, c := range f.needed {
 		if need := len(c.start) + len(op.Tail); cap(c.buf)-len(c.buf) < need {
 			c.buf = p.grow(c.buf, need, c.size)
 		}
@@ -124,9 +173,9 @@ func (p *publisher) sendStagedShared(congested []*Endpoint) []*Endpoint {
 	for i := range f.copies {
 		c := &f.copies[i]
 		buf := c.buf
-		shared := outbox.NewShared(buf, len(c.targets)-1) // without the last one
+		shared := outbox.NewShared(buf, c.readers-1) // without the last one
 		c.buf, c.size = nil, len(c.buf)
-		for k, t := range c.targets {
+		for _, t := range c.targets {
 			s := t.stage
 			s.dirty = false
 			t.uncounted = f.tally.messages
@@ -134,9 +183,14 @@ func (p *publisher) sendStagedShared(congested []*Endpoint) []*Endpoint {
 			s.delivered = f.tally
 			s.count()
 			var slow bool
-			if k < len(c.targets)-1 {
+			switch {
+			case s.lags:
+				f.stageRuns(t)
+				slow = s.send()
+			case c.readers > 1:
+				c.readers--
 				slow = s.to.Out.SendShared(&shared, s.ticket)
-			} else { // the last subscriber's outbox takes over the buffer
+			default: // the last subscriber's outbox takes over the buffer
 				slow = s.to.Out.SendWithTicket(buf, s.ticket)
 			}
 			if slow {
@@ -145,7 +199,7 @@ func (p *publisher) sendStagedShared(congested []*Endpoint) []*Endpoint {
 		}
 		shared.Close()
 	}
-	f.tally = tally{}
+	f.endBatch()
 	return congested
 }
 
@@ -158,8 +212,12 @@ func (p *publisher) splitFanOut() {
 		c := &f.copies[i]
 		for _, t := range c.targets {
 			s := t.stage
-			p.reserve(s, len(c.buf))
-			s.buf = append(s.buf, c.buf...)
+			if s.lags {
+				f.stageRuns(t)
+			} else {
+				p.reserve(s, len(c.buf))
+				s.buf = append(s.buf, c.buf...)
+			}
 			t.uncounted = f.tally.messages
 			s.uncounted = append(s.uncounted, t)
 			s.delivered = f.tally
@@ -168,7 +226,7 @@ func (p *publisher) splitFanOut() {
 		mem.Put(c.buf)
 		c.buf = nil
 	}
-	f.tally = tally{}
+	f.endBatch()
 	if p.staged >= maxStaged {
 		p.flush()
 	}

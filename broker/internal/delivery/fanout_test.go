@@ -194,7 +194,7 @@ func inOrder(list []string) []string {
 }
 
 // Subscribers that get more than one copy of a message, or possibly none, cannot share a
-// copy. Neither can subscribers with different sids.
+// copy.
 func TestNoFanOut(t *testing.T) {
 	for _, shape := range []struct {
 		name, subscribe, own string
@@ -202,7 +202,7 @@ func TestNoFanOut(t *testing.T) {
 	}{
 		{"the same sid", "SUB a 1\r\n", "", true},
 		{"a wildcard", "SUB * 1\r\n", "", true},
-		{"another sid each", "SUB a %d\r\n", "", false},
+		{"another sid each", "SUB a %d\r\n", "", true},
 		{"two subscriptions each", "SUB a 1\r\nSUB a 2\r\n", "", false},
 		{"a queue group", "SUB a q 1\r\n", "", false},
 		{"the publisher itself", "SUB a 1\r\n", "SUB a 1\r\n", false},

@@ -41,6 +41,8 @@ func (e *Endpoint) DeliverIn(t *Table, destination []byte, op *wire.Op, from Ori
 	if from.trust < needed {
 		m.peers = nil
 	}
+	p.sharing.begin(len(m.Plain) + len(m.Groups))
+	defer p.sharing.end()
 	for _, s := range m.Plain {
 		if from.trust.reaches(s, needed) && s.Owner.grant.Load().Permissions.MayReceive(destination, "") {
 			delivered = p.deliverOnce(p.memberStage(s.Owner), s, op, from.sender) || delivered

@@ -48,7 +48,7 @@ type route struct {
 	links         Links       // to other accounts, or nil
 	peers         []leafRoute
 	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
-	// subscribers share a copy, and until repeated is set. repeated is set when two
+	// subscribers can share a copy, and until repeated is set. repeated is set when two
 	// consecutive messages have this route.
 	fan      *fanOut
 	repeated bool
@@ -100,7 +100,7 @@ const (
 	// These are approximate sizes in bytes: of a route, of each of its targets, of each copy of its
 	// fanOut, and of each queue group. Subjects and sids are added to them. The members of a queue
 	// group are not included.
-	routeCost, targetCost, copyCost, groupRouteCost = 250, 90, 120, 200
+	routeCost, targetCost, copyCost, groupRouteCost = 250, 90, 136, 200
 	// When the cache is full and most lookups were misses, the next lookups are not cached. Their
 	// number is uncachedFactor times the number of misses. uncachedFactor begins with
 	// minUncachedFactor, and doubles each time this happens again, up to maxUncachedFactor.

@@ -35,7 +35,7 @@ type publisher struct {
 
 	ownStage stage    // for replies to the publishing client, and messages to itself
 	dirty    []*stage // the stages with output of this batch, without ownStage
-	// staged is the capacity of the buffers in use, in bytes.
+	// staged is the capacity of the buffers in use, and the length of the stages' runs, in bytes.
 	staged int
 	// published counts the messages of this batch. noSubscribers counts those that had no
 	// subscriber.
@@ -43,8 +43,9 @@ type publisher struct {
 	noSubscribers uint64
 	// fan is set while all messages of the batch have the same route, and its subscribers can share
 	// one copy, see fanOut. Otherwise it is nil.
-	fan    *fanOut
-	mapped []byte // buffer for a subject that Mappings have changed
+	fan     *fanOut
+	sharing sharing // for subscribers that lag
+	mapped  []byte  // buffer for a subject that Mappings have changed
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
 	// stallLeft is how long this batch may still wait, see stall.
@@ -55,10 +56,14 @@ type publisher struct {
 type stage struct {
 	to  *Endpoint
 	buf []byte
+	// runs is the output after buf. While it is not nil, all messages are added there, to keep their order.
+	runs *stagedRuns
 	// dirty is set while the stage is in publisher.dirty. The publisher then holds a ticket for the
 	// client's outbox: settle waits until buf is sent.
 	dirty  bool
 	ticket outbox.Ticket
+	// lags is set if the client's outbox lagged when the ticket was taken. The client then shares messages with others.
+	lags bool
 	// size is the amount of output in the last batch. The next buffer begins with this size.
 	size int
 	// delivered counts the messages in buf.
@@ -83,6 +88,17 @@ func (s *stage) count() {
 	}
 	s.uncounted = s.uncounted[:0]
 	s.delivered.moveTo(&s.to.stats.outMsgs, &s.to.stats.outBytes)
+}
+
+// send passes the staged output to the client's outbox, and uses the ticket.
+func (s *stage) send() (congested bool) {
+	b, runs := s.buf, s.runs
+	s.dirty, s.buf, s.runs, s.size = false, nil, nil, len(b)
+	if runs == nil {
+		return s.to.Out.SendWithTicket(b, s.ticket)
+	}
+	defer runs.free()
+	return s.to.Out.SendRuns(b, runs.list, s.ticket)
 }
 
 const (
@@ -176,6 +192,7 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *Endpo
 		p.splitFanOut()
 	}
 	delivered, limited := false, trust < r.trustNeeded
+	p.sharing.begin(len(r.plain) + len(r.groups))
 	for i := range r.plain {
 		t := &r.plain[i]
 		if limited && !trust.reaches(t.sub, r.trustNeeded) {
@@ -200,6 +217,7 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *Endpo
 			delivered = p.deliverToGroup(&r.groups[i], op, sender) || delivered
 		}
 	}
+	p.sharing.end()
 	if r.links != nil {
 		delivered = r.links.Follow(destination(op), *op, Origin{trust, sender}) || delivered
 	}
@@ -271,10 +289,12 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *Endpoint) bool {
 	if len(op.Content) >= stageFull && t.sub.Owner.Memory.IsEvicted() {
 		return false // the subscriber is being closed, so do not copy a large message for it
 	}
-	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
+	// The order matters: the publisher takes a ticket first, and then countDelivery checks whether the
 	// subscription has ended. For an UNSUB, the subscriber's read loop ends the subscription first, and
 	// then waits for all tickets (Endpoint.settle). So no message follows the PONG after the UNSUB.
-	p.reserve(s, t.maxSize(op))
+	if !s.dirty {
+		p.takeTicket(s)
+	}
 	ok, last := t.countDelivery()
 	if last {
 		t.sub.Owner.grant.Load().Table.remove(t.sub)
@@ -288,12 +308,27 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *Endpoint) bool {
 	if t.uncounted == 1 { // the target's first message in buf
 		s.uncounted = append(s.uncounted, t)
 	}
-	s.buf = t.appendMsg(s.buf, op)
 	s.delivered.addMessage(op.Content)
-	if len(s.buf) >= stageFull || p.staged >= maxStaged {
+	stageBytes := p.stageMessage(t, op)
+	if stageBytes >= stageFull || p.staged >= maxStaged {
 		p.flush()
 	}
 	return true
+}
+
+// stageMessage adds a copy of a message to the stage of t, or a reference to it. It returns the length of the stage's output.
+func (p *publisher) stageMessage(t *target, op *wire.Op) (stageBytes int) {
+	s := t.stage
+	isShared := s.lags && p.sharing.isOpen
+	if !isShared && s.runs == nil {
+		p.reserve(s, t.maxSize(op))
+		s.buf = t.appendMsg(s.buf, op)
+		return len(s.buf)
+	}
+	run := p.sharing.runOf(op, s.to.headers.Load())
+	s.runs = s.runs.add(*run, t.sub.SID())
+	p.staged += run.Len()
+	return len(s.buf) + s.runs.bytes
 }
 
 // appendNext is a shortcut for deliver. If the stage already has a message for t, deliver has checked
@@ -305,6 +340,9 @@ func (t *target) appendNext(op *wire.Op) bool {
 
 func (t *target) appendIfFits(op *wire.Op) bool {
 	s := t.stage
+	if s.runs != nil {
+		return false
+	}
 	at, limit := len(s.buf), min(cap(s.buf), stageFull-1)
 	if t.start != "" && op.Tail != nil { // the usual case
 		tail := at + len(t.start)
@@ -367,6 +405,7 @@ func (p *publisher) takeTicket(s *stage) {
 		return
 	}
 	s.ticket = s.to.Out.TakeTicket()
+	s.lags = s.to.Out.Lags() && s.to.kind == KindClient
 	p.dirty = append(p.dirty, s)
 	switch n := len(p.dirty); {
 	case n == manyDestinations:
@@ -424,10 +463,8 @@ func (p *publisher) sendStaged() (congested []*Endpoint) {
 	}
 	for i, s := range p.dirty {
 		p.dirty[i] = nil
-		b := s.buf
-		s.dirty, s.buf, s.size = false, nil, len(b)
 		s.count() // before the ticket is used, see Table.countEach
-		isCongested := s.to.Out.SendWithTicket(b, s.ticket)
+		isCongested := s.send()
 		if isCongested {
 			congested = append(congested, s.to)
 		}
@@ -440,6 +477,7 @@ func (p *publisher) sendStaged() (congested []*Endpoint) {
 		}
 	}
 	p.endMemberStages()
+	p.sharing.release()
 	p.dirty, p.staged = p.dirty[:0], cap(p.ownStage.buf)
 	return congested
 }

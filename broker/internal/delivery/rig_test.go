@@ -59,7 +59,7 @@ func addClient(t testing.TB, a *testAccount, id uint64, input string) *testClien
 
 func (c *testClient) useConn(conn outbox.Conn) {
 	c.conn = conn
-	c.Out.Init(conn, outbox.Options{MaxPending: 64 << 20, WriteDeadline: time.Hour, OnClose: func(closing.Reason) {}})
+	c.Out.Init(conn, outbox.Options{MaxPending: 64 << 20, WriteDeadline: time.Hour, Account: &c.Memory, OnClose: func(closing.Reason) {}})
 }
 
 // feed handles input as one batch.

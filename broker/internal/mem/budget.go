@@ -12,13 +12,13 @@ import (
 // Budget limits the memory that the broker uses for all clients together
 // (Config.MemoryBudget). This memory is counted:
 //
-//   - queued output, by the capacity of its buffers
+//   - queued output, by the capacity of its buffers; a shared Block counts once
 //   - input that has not arrived completely
 //   - subscriptions
 //   - cached routes of publishers
 //
 // Above the budget, the broker closes the connections of the clients that use most: it evicts them.
-// See chooseEvicted for the order.
+// See closedBefore for the order.
 //
 // Memory is counted per batch, per subscription and per queued buffer, never per message. Counting
 // takes two atomic additions. Output that is sent at once is not counted.
@@ -60,6 +60,7 @@ type Account struct {
 	// heldBefore is the value of held at the last call of MustPause. It belongs to the client's
 	// read loop.
 	heldBefore int64
+	shares     shares
 }
 
 // evicted is the value of Account.held for an evicted client: its connection is being closed
@@ -191,22 +192,24 @@ func (l *Budget) evict() []User {
 	now := time.Now()
 	for i, c := range clients {
 		id, account := c.Usage()
-		if bytes := account.held.Load(); bytes > 0 {
+		if bytes := account.held.Load() + account.Shared(); bytes > 0 {
 			list = append(list, clientMemory{index: i, id: id, bytes: bytes, active: c.IsActive(now)})
 		}
 	}
 	var closing []User
-	for _, m := range chooseEvicted(list, held-(budget-budget/budgetMargin)) {
+	evictInOrder(list, held-(budget-budget/budgetMargin), func(m clientMemory) (freed int64) {
 		c := clients[m.index]
 		_, account := c.Usage()
-		bytes := account.held.Swap(evicted)
-		if bytes != evicted {
-			l.held.Add(-bytes)
-			account.freeing = bytes
-			l.freeing.Add(bytes)
-			closing = append(closing, c)
-		}
-	}
+		closing = append(closing, c)
+		freed = account.held.Swap(evicted)
+		freed += account.shares.removeAll()
+		account.freeing = freed
+		l.freeing.Add(freed)
+		// Other clients free memory meanwhile, such as their part of a shared block. That counts, too.
+		before := held
+		held = l.held.Add(-freed)
+		return max(freed, before-held)
+	})
 	return closing
 }
 
@@ -214,7 +217,7 @@ func (l *Budget) evict() []User {
 type clientMemory struct {
 	index  int // in the caller's list of clients
 	id     uint64
-	bytes  int64
+	bytes  int64 // with the full size of its shared blocks
 	active bool
 }
 
@@ -240,19 +243,16 @@ func (m clientMemory) closedBefore(other clientMemory) bool {
 	return m.id > other.id
 }
 
-// chooseEvicted returns the clients to close so that at least excess bytes become free.
-func chooseEvicted(list []clientMemory, excess int64) []clientMemory {
+// evictInOrder calls evict for one client after the other, until at least excess bytes are free. A client frees less than
+// its bytes if other clients share them.
+func evictInOrder(list []clientMemory, excess int64, evict func(clientMemory) (freed int64)) {
 	order := minheap.Heap[clientMemory]{Before: clientMemory.closedBefore}
 	for _, m := range list {
 		order.Push(m)
 	}
-	var chosen []clientMemory
 	for excess > 0 && order.Len() > 0 {
-		m := order.Remove(0)
-		chosen = append(chosen, m)
-		excess -= m.bytes
+		excess -= evict(order.Remove(0))
 	}
-	return chosen
 }
 
 // Join makes the account count against a budget. It must be called before the first Charge.

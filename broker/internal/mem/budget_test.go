@@ -7,6 +7,15 @@ import (
 	"testing"
 )
 
+// chooseEvicted returns the clients that are evicted if they share no memory.
+func chooseEvicted(list []clientMemory, excess int64) (chosen []clientMemory) {
+	evictInOrder(list, excess, func(m clientMemory) int64 {
+		chosen = append(chosen, m)
+		return m.bytes
+	})
+	return chosen
+}
+
 // Clients are closed in the right order, and only as many as necessary.
 func TestGreediest(t *testing.T) {
 	list := func() []clientMemory {

@@ -3,20 +3,20 @@ package outbox
 import "time"
 
 const (
-	// A subscriber is stuck if its connection has taken no output for minStuckAfter to maxStuckAfter, see
-	// maxPause. A slow connection takes output in steps, because its kernel opens the TCP window only
-	// when there is space for many segments. A subscriber with longer pauses is so slow that the waits
-	// would not save it.
-	minStuckAfter = 50 * time.Millisecond
-	maxStuckAfter = 250 * time.Millisecond
-	// A subscriber is congested if more than congestedBytes are queued for it, or more than half of
-	// MaxPending. So queued messages do not get too old. A client that keeps up never has such a long
-	// queue.
-	congestedBytes = 4 << 20
-	// congestedLowMemory replaces congestedBytes while more than half of the memory budget
+	// A subscriber is stuck if its connection has taken no output for stuckAfter. A slow connection takes output in steps,
+	// because its kernel opens the TCP window only when there is space for many segments. A subscriber with longer pauses
+	// is so slow that the waits would not save it.
+	stuckAfter = 250 * time.Millisecond
+	// congestedLowMemory replaces Queue.highWater while more than half of the memory budget
 	// is in use. The messages of one full read from a publisher still fit, see MaxRead.
 	congestedLowMemory = 128 << 10
+	// Publishers continue when a congested queue has space for maxDrain bytes. With less, they would wait after each batch.
+	maxDrain = 2 << 20
 )
+
+// highWaterOf returns the number of queued bytes above which a subscriber is congested. It is nats-server's value. The waits
+// delay the other subscribers, too, so they begin only when this one may soon be closed.
+func highWaterOf(maxPending int) int { return maxPending / 4 * 3 }
 
 // highWaterLocked returns the number of queued bytes above which the subscriber is
 // congested. It is lower while more than half of the memory budget is in use.
@@ -33,26 +33,17 @@ func (q *Queue) stuckLocked() bool {
 	if q.lastProgress.IsZero() { // nothing was queued until now: measure from here
 		q.lastProgress = now
 	}
-	return now.Sub(q.lastProgress) > maxPause(q.pending, q.limit, q.account.HalfFull())
-}
-
-// maxPause returns how long publishers wait for a connection that takes no output. The waits delay the other
-// subscribers, too. So they last longest only if the subscriber may soon be closed: its queue is half full, or
-// memory is low. If the queue grows fast, publishers can therefore wait again for a connection that counted as stuck.
-func maxPause(pending, limit int, lowMemory bool) time.Duration {
-	if lowMemory || pending >= limit/2 {
-		return maxStuckAfter
-	}
-	return max(minStuckAfter, time.Duration(float64(maxStuckAfter)*float64(pending)/float64(limit/2)))
+	return now.Sub(q.lastProgress) > stuckAfter
 }
 
 // DrainedOrClosed returns a channel that is closed when the client is no longer
 // congested, or when its outbox is closed. A congested client stays congested until its
-// queue is below half of highWaterLocked.
+// queue is maxDrain below highWaterLocked, or below half of it.
 func (q *Queue) DrainedOrClosed() <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.belowLocked(q.highWaterLocked() / 2)
+	highWater := q.highWaterLocked()
+	return q.belowLocked(max(highWater/2, highWater-maxDrain))
 }
 
 // WrittenOrClosed returns a channel that is closed when all queued output is written, or when the

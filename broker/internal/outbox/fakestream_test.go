@@ -130,7 +130,7 @@ func newOutboxRig(calls bool, room, limit int) *outboxRig {
 	r.Queue = &Queue{
 		conn:      r.stream,
 		limit:     limit,
-		highWater: min(congestedBytes, limit/2),
+		highWater: highWaterOf(limit),
 		deadline:  10 * time.Second,
 		onClose: func(reason closing.Reason) {
 			r.ended <- reason

@@ -24,8 +24,12 @@ type overload struct {
 // called before the queue is used.
 func (q *Queue) DropAbove(limit int, warn func(dropped int64)) {
 	q.limit, q.deadline = math.MaxInt, math.MaxInt64
+	q.highWater = min(q.highWater, participantHighWater)
 	q.overload = &overload{limit: limit, warn: warn}
 }
+
+// participantHighWater keeps the queue of a participant short, because the requests of all its clients wait there.
+const participantHighWater = 4 << 20
 
 // overloadWarningInterval is the shortest time between two warnings about one queue.
 const overloadWarningInterval = 10 * time.Second

@@ -48,10 +48,12 @@ type Queue struct {
 	// inline is the backing array of queue while it has up to two buffers. So the queue of a
 	// client that keeps up needs no allocation.
 	inline [2][]byte
-	// pending is the number of unwritten bytes.
+	// backlog has the output after queue. It is nil unless the queue has got runs that it has not written yet.
+	backlog *backlog
+	// pending is the number of unwritten bytes, with those in backlog.
 	pending int
-	// queuedCap is the capacity of the queued buffers in bytes, and charged is how much of
-	// it is counted in account. Output that is written without waiting is never counted.
+	// queuedCap is the capacity of the queued buffers in bytes, without shared blocks. charged is the memory
+	// that is counted in account. Output that is written without waiting is never counted.
 	queuedCap, charged int
 	writer             writerState
 	// writableCalled is set if the connection has called OnWritable during a write.
@@ -64,6 +66,8 @@ type Queue struct {
 	phase         phase
 	// isClosed is set with the phase closed. Publishers read it without mu.
 	isClosed atomic.Bool
+	// lags is set while at least lagBytes wait. Publishers read it without mu.
+	lags atomic.Bool
 	// lastProgress is when the connection last took output. It is valid if pending is not
 	// 0.
 	lastProgress time.Time
@@ -122,7 +126,7 @@ type Options struct {
 // Init prepares an unused queue.
 func (q *Queue) Init(conn Conn, options Options) {
 	q.conn, q.account, q.onClose = conn, options.Account, options.OnClose
-	q.limit, q.highWater, q.deadline = options.MaxPending, min(congestedBytes, options.MaxPending/2), options.WriteDeadline
+	q.limit, q.highWater, q.deadline = options.MaxPending, highWaterOf(options.MaxPending), options.WriteDeadline
 }
 
 // writesPerTurn is how many queued buffers are written before other clients get a turn.
@@ -208,13 +212,18 @@ func (q *Queue) prepareLocked(b []byte) bool {
 		mem.Put(b)
 		return false
 	}
+	q.beginOutputLocked()
+	return true
+}
+
+// beginOutputLocked prepares a queue that may be empty for output.
+func (q *Queue) beginOutputLocked() {
 	if q.queue == nil {
 		q.queue = q.inline[:0]
 	}
 	if q.pending == 0 {
 		q.lastProgress = time.Time{}
 	}
-	return true
 }
 
 // queuedLocked is called after output was queued. It calls write, unless another goroutine
@@ -276,17 +285,30 @@ func (q *Queue) EndWith(f func()) bool {
 // push queues b. It copies b if the last queued buffer has enough space.
 func (q *Queue) push(b []byte) {
 	q.pending += len(b)
-	if last := len(q.queue) - 1; last >= 0 {
-		// Another goroutine may be writing this buffer. That is safe, because append does not
-		// change the bytes that are already in it.
-		if tail := q.queue[last]; cap(tail)-len(tail) >= len(b) {
-			q.queue[last] = append(tail, b...)
-			mem.Put(b)
-			return
-		}
+	// Another goroutine may be writing the last buffer. That is safe, because append does not
+	// change the bytes that are already in it.
+	if last := q.lastBuffer(); last != nil && cap(*last)-len(*last) >= len(b) {
+		*last = append(*last, b...)
+		mem.Put(b)
+		return
 	}
-	q.queue = append(q.queue, b)
 	q.queuedCap += cap(b)
+	if q.backlog != nil {
+		q.pushPart(part{own: b})
+	} else {
+		q.queue = append(q.queue, b)
+	}
+}
+
+// lastBuffer returns the buffer at the end of the queue, or nil if the queue is empty. The buffer of a run has no capacity.
+func (q *Queue) lastBuffer() *[]byte {
+	switch {
+	case q.backlog != nil:
+		return &q.backlog.last().own
+	case len(q.queue) > 0:
+		return &q.queue[len(q.queue)-1]
+	}
+	return nil
 }
 
 // queueFirst queues b before everything else. The caller has tried to write output that was not queued, and
@@ -318,11 +340,13 @@ func (q *Queue) queueFirst(b []byte, sent int, progress bool) {
 	}
 }
 
-// chargeLocked updates the client's part of the memory budget.
+// chargeLocked updates the client's part of the memory budget, and whether it lags.
 func (q *Queue) chargeLocked() {
-	if q.queuedCap != q.charged {
-		q.account.Charge(q.queuedCap - q.charged)
-		q.charged = q.queuedCap
+	memory := q.queuedCap + q.backlog.cost()
+	q.account.Charge(memory - q.charged)
+	q.charged = memory
+	if lags := q.pending >= lagBytes; lags != q.lags.Load() {
+		q.lags.Store(lags)
 	}
 }
 
@@ -383,6 +407,9 @@ func (q *Queue) discardLocked() {
 		if i > 0 || q.writer != writing {
 			mem.Put(b)
 		}
+	}
+	for q.backlog != nil {
+		mem.Put(q.popPart())
 	}
 	q.inline = [2][]byte{}
 	q.queue, q.sent, q.pending, q.queuedCap = nil, 0, 0, 0

@@ -179,7 +179,7 @@ func TestOutboxFailure(t *testing.T) {
 func TestOutboxCongestion(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, 0, 1000)
-		r.put(strings.Repeat("x", 400))
+		r.put(strings.Repeat("x", 700))
 		if r.put(strings.Repeat("x", 50)) {
 			t.Error("held back below the mark")
 		}
@@ -194,10 +194,10 @@ func TestOutboxCongestion(t *testing.T) {
 			t.Fatal("woken while more than half the mark waits")
 		default:
 		}
-		r.stream.allow(200)
+		r.stream.allow(300)
 		<-drained
-		r.put(strings.Repeat("x", 400))
-		time.Sleep(2 * maxStuckAfter)
+		r.put(strings.Repeat("x", 500))
+		time.Sleep(2 * stuckAfter)
 		if r.put("x") {
 			t.Error("held back for a stream that has taken nothing for long")
 		}
@@ -365,25 +365,6 @@ func TestOutboxWake(t *testing.T) {
 	r.Wake()
 	if got := s.text(); got != "data own own " || !r.empty() {
 		t.Errorf("woken while idle: %q", got)
-	}
-}
-
-func TestMaxPause(t *testing.T) {
-	const limit = 64 << 20
-	for _, c := range []struct {
-		pending   int
-		lowMemory bool
-		want      time.Duration
-	}{
-		{congestedBytes, false, 50 * time.Millisecond},
-		{limit / 4, false, 125 * time.Millisecond},
-		{limit / 2, false, 250 * time.Millisecond},
-		{limit, false, 250 * time.Millisecond},
-		{congestedLowMemory, true, 250 * time.Millisecond},
-	} {
-		if got := maxPause(c.pending, limit, c.lowMemory); got != c.want {
-			t.Errorf("%d bytes, low memory %v: %v, want %v", c.pending, c.lowMemory, got, c.want)
-		}
 	}
 }
 

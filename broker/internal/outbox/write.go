@@ -167,6 +167,12 @@ func (q *Queue) next() (b []byte, ok bool) {
 		f()
 		q.mu.Lock()
 	}
+	if len(q.queue) == 0 && q.backlog != nil {
+		q.inline = [2][]byte{q.takeFromBacklog()}
+		q.queue = q.inline[:1]
+		q.queuedCap += cap(q.queue[0])
+		q.chargeLocked()
+	}
 	if (len(q.queue) > 0 || q.woken) && q.phase != closed {
 		if len(q.queue) > 0 {
 			b = q.queue[0][q.sent:]
