@@ -88,7 +88,8 @@
 // another one is held, so there is no lock order. There are three exceptions. Other locks are taken
 // after that of mem.Budget while clients are chosen for closing, after Broker.reloading during a
 // reload, and after a lock of package monitor while it creates an answer. These three locks are
-// always taken first.
+// always taken first. The lock for the shared blocks of a mem.Account is always taken last, after that of
+// the outbox or the budget.
 //
 // Accounts and leaf nodes add these exceptions:
 //

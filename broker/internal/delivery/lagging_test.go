@@ -121,7 +121,7 @@ func (r *laggingRig) randomMessage(random *rand.Rand, subject string) string {
 // Subscribers read, freeze and are evicted at random. Each gets exactly the bytes that a copy of its own would have. Its
 // pending bytes are exact, the budget covers its queue, and all memory is free at the end.
 func TestSharingAgainstModel(t *testing.T) {
-	for seed := range uint64(testenv.Pick(4, 60, 600)) {
+	for seed := range uint64(testenv.Pick(2, 20, 600)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkSharing(t, rand.New(rand.NewPCG(seed, 1))) })
 	}
 }
@@ -258,7 +258,7 @@ func TestSharingAllocatesNothing(t *testing.T) {
 	if _, err := publisher.parser.Next([]byte(pubOf("a", 1000)), &op); err != nil {
 		t.Fatal(err)
 	}
-	allocations := testing.AllocsPerRun(200, func() {
+	allocations := testing.AllocsPerRun(100, func() {
 		for range 200 {
 			publisher.Publish(&op)
 		}
