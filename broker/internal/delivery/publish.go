@@ -58,16 +58,16 @@ type stage struct {
 	buf []byte
 	// runs is the output after buf. While it is not nil, all messages are added there, to keep their order.
 	runs *stagedRuns
+	// size is the amount of output in the last batch. The next buffer begins with this size.
+	size int
+	// delivered counts the messages in buf and runs.
+	delivered tally
 	// dirty is set while the stage is in publisher.dirty. The publisher then holds a ticket for the
 	// client's outbox: settle waits until buf is sent.
 	dirty  bool
 	ticket outbox.Ticket
 	// lags is set if the client's outbox lagged when the ticket was taken. The client then shares messages with others.
 	lags bool
-	// size is the amount of output in the last batch. The next buffer begins with this size.
-	size int
-	// delivered counts the messages in buf.
-	delivered tally
 	// pingSoon is set if buf has a message for a queue group. Another member could have got that
 	// message, so the broker soon checks whether the client is alive.
 	pingSoon bool

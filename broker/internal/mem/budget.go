@@ -60,7 +60,8 @@ type Account struct {
 	// heldBefore is the value of held at the last call of MustPause. It belongs to the client's
 	// read loop.
 	heldBefore int64
-	shares     shares
+	// shares is nil until the first call of Share, so that idle clients are small.
+	shares atomic.Pointer[shares]
 }
 
 // evicted is the value of Account.held for an evicted client: its connection is being closed
@@ -202,7 +203,7 @@ func (l *Budget) evict() []User {
 		_, account := c.Usage()
 		closing = append(closing, c)
 		freed = account.held.Swap(evicted)
-		freed += account.shares.removeAll()
+		freed += account.shares.Load().removeAll()
 		account.freeing = freed
 		l.freeing.Add(freed)
 		// Other clients free memory meanwhile, such as their part of a shared block. That counts, too.

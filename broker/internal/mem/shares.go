@@ -22,7 +22,10 @@ func (a *Account) Share(b *Block) {
 	if a == nil || a.budget == nil {
 		return
 	}
-	s := &a.shares
+	if a.shares.Load() == nil {
+		a.shares.CompareAndSwap(nil, new(shares))
+	}
+	s := a.shares.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a.IsEvicted() {
@@ -46,14 +49,14 @@ func (a *Account) Share(b *Block) {
 // Unshare ends a reference from Share.
 func (a *Account) Unshare(b *Block) {
 	defer b.Release()
-	if a == nil {
+	if a == nil || a.budget == nil {
 		return
 	}
-	s := &a.shares
+	s := a.shares.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch s.references[b] {
-	case 0: // the client is evicted, or has no budget
+	case 0: // the client is evicted
 	case 1:
 		freed := s.removeLocked(b)
 		a.budget.held.Add(-freed)
@@ -68,10 +71,10 @@ func (a *Account) Unshare(b *Block) {
 
 // Shared returns the size of the blocks that the client keeps in memory, in bytes. Held does not include them.
 func (a *Account) Shared() int64 {
-	if a == nil {
+	if a == nil || a.shares.Load() == nil {
 		return 0
 	}
-	return a.shares.bytes.Load()
+	return a.shares.Load().bytes.Load()
 }
 
 // removeLocked stops counting b. It returns the block's size if no other account shares it, and otherwise 0.
@@ -88,6 +91,9 @@ func (s *shares) removeLocked(b *Block) (freed int64) {
 
 // removeAll stops counting the blocks of an evicted client. It returns the size of those that no other account shares.
 func (s *shares) removeAll() (freed int64) {
+	if s == nil {
+		return 0
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for b := range s.references {

@@ -60,20 +60,22 @@ type Queue struct {
 	writableCalled bool
 	// woken is set by Wake: the next write happens even if nothing is queued.
 	woken bool
-	// deadlineTimer calls checkDeadline while output is queued. It is nil if it is not
-	// running.
-	deadlineTimer *time.Timer
-	phase         phase
+	phase phase
+	// current is the group of new tickets, an index in tickets.
+	current Ticket
 	// isClosed is set with the phase closed. Publishers read it without mu.
 	isClosed atomic.Bool
 	// lags is set while at least lagBytes wait. Publishers read it without mu.
 	lags atomic.Bool
+	// deadlineTimer calls checkDeadline while output is queued. It is nil if it is not
+	// running.
+	deadlineTimer *time.Timer
 	// lastProgress is when the connection last took output. It is valid if pending is not
 	// 0.
 	lastProgress time.Time
 	// extended is when the deadline was last extended because the broker's process had
-	// not run.
-	extended time.Time
+	// not run, in Unix nanoseconds.
+	extended int64
 	// drained is closed when pending falls below lowWater. It is nil if no publisher
 	// waits for that.
 	drained  chan struct{}
@@ -89,7 +91,6 @@ type Queue struct {
 	// sent it yet, see Ticket. Tickets since the last call of Settle are counted in
 	// tickets[current], earlier ones in the other element.
 	tickets [2]int
-	current Ticket
 	// settled is closed when all earlier tickets are used. It is nil if Settle does not
 	// wait.
 	settled chan struct{}

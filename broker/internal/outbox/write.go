@@ -144,8 +144,8 @@ func (q *Queue) checkDeadline() {
 	switch {
 	case q.pending == 0: // a goroutine is about to write more
 		left = q.deadline
-	case left < -maxTimerDelay && !q.extended.Equal(q.lastProgress): // the process did not run
-		q.lastProgress, q.extended, left = now, now, q.deadline
+	case left < -maxTimerDelay && q.extended != q.lastProgress.UnixNano(): // the process did not run
+		q.lastProgress, q.extended, left = now, now.UnixNano(), q.deadline
 	}
 	if left > 0 {
 		q.deadlineTimer.Reset(left)
