@@ -49,7 +49,7 @@ type Config struct {
 	// Burst is the time between additional probes while one is unanswered; 0 sends none. They do not change when
 	// the peer is declared dead. Over TCP they help when packets are lost. The kernel sends a lost packet again
 	// as soon as later ones have arrived. If there are no later ones, it waits 200 ms or more. If answers take
-	// less than a Burst, no additional probes are sent.
+	// less than a Burst, no additional probes are sent. [Schedule.Delivered] omits them while no packet is lost.
 	//
 	// Burst is from 3 ms to Interval. It must not be so short that more than 1000 probes are sent in one silence.
 	Burst time.Duration

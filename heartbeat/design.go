@@ -25,6 +25,9 @@
 //	0.11 %   with a burst that begins one Interval after the first probe
 //	0.04 %   with a burst that begins one Burst after the first probe, as in this package
 //
+// A peer that is only slow gains nothing from a burst, and must answer each probe. So a program that
+// sees TCP's acknowledgements calls Schedule.Delivered while no packet is missing.
+//
 // # Pauses of this process
 //
 // If Step is called later than half an Interval after Next, this process did not run: it was

@@ -19,6 +19,9 @@ type Schedule struct {
 	calm bool // the argument of the last call of Calm; applies to all silences from the next byte on
 	slow bool // in the current silence, all times are calmFactor times as long as in the Config
 
+	delivered bool   // Delivered was called since the last Step
+	omitted   uint16 // burst probes omitted since the last probe; as a part of silence, it would add a word
+
 	// When the last byte arrived, or when the Schedule was created.
 	lastHeard time.Time
 
@@ -123,6 +126,11 @@ func (s *silence) continueRound(elapsed, interval time.Duration) {
 	s.probes = completed
 }
 
+// Delivered records that the peer's machine has all probes, and that no answer seems to be lost. The peer
+// is then only slow, so the next Step sends no probe of Burst. Call it before each Step for which this is true.
+// The scheduled probes, and the time at which the peer is declared dead, do not change.
+func (d *Schedule) Delivered() { d.delivered = true }
+
 // Calm is for programs with thousands of connections to one server. If hundreds of answers are late although
 // the server has received the probes, the server is overloaded, and more probes would make that worse.
 // Calm(true) at once makes all times of the schedule four times as long, and omits the probes of Burst.
@@ -179,6 +187,8 @@ func (d *Schedule) Step(now time.Time) Action {
 		return None
 	}
 
+	isDelivered := d.delivered
+	d.delivered = false
 	late := elapsed - d.due()
 	s := &d.silence
 	wasStopped := late > d.interval/2
@@ -196,8 +206,13 @@ func (d *Schedule) Step(now time.Time) Action {
 		return None
 	}
 	s.maxLate = max(s.maxLate, late)
+	isExtra := elapsed < d.nextScheduled() // a probe of Burst or Hint
 	switch {
-	case elapsed < d.nextScheduled(): // a probe of Burst or Hint
+	case isExtra && isDelivered && d.isBursting():
+		// Steps remain due every Burst. They find a later loss, and a pause of this process.
+		d.omitted = uint16((elapsed - s.lastProbe) / d.burst)
+		return None
+	case isExtra:
 		s.extra++
 	case s.probes == d.probeLimit:
 		d.dead = true
@@ -209,6 +224,7 @@ func (d *Schedule) Step(now time.Time) Action {
 		s.firstProbe = elapsed
 	}
 	s.lastProbe = elapsed
+	d.omitted = 0
 	return Probe
 }
 
@@ -225,7 +241,7 @@ func (d *Schedule) due() time.Duration {
 	case s.hinted && s.unanswered() == 0:
 		return min(scheduled, s.lastProbe)
 	case d.isBursting():
-		return min(scheduled, s.lastProbe+d.burst)
+		return min(scheduled, s.lastProbe+time.Duration(d.omitted+1)*d.burst)
 	}
 	return scheduled
 }
@@ -240,7 +256,7 @@ func (d *Schedule) isBursting() bool {
 		return true
 	}
 	// No scheduled probe was sent yet, so Hint or Resumed has started this burst. Its length is limited.
-	return time.Duration(s.extra)*d.burst < time.Duration(d.probeLimit)*d.interval
+	return time.Duration(s.extra+d.omitted)*d.burst < time.Duration(d.probeLimit)*d.interval
 }
 
 // nextScheduled returns when the next scheduled probe is due, as a duration since the last byte.

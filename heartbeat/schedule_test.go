@@ -267,3 +267,38 @@ func TestCalm(t *testing.T) {
 		t.Errorf("dead after %v, promised %+v", dead, still.Promise())
 	}
 }
+
+// Delivered omits burst probes only while it is called. All Steps are due at the usual times.
+func TestDelivered(t *testing.T) {
+	for deliveredSteps, want := range map[int]int{0: 12, 2: 11, 6: 8, 13: 3} {
+		d, usual := NewSchedule(Default(), epoch), NewSchedule(Default(), epoch)
+		probes := 0
+		for step := 0; usual.State() != StateDead; step++ {
+			now := usual.Next()
+			usual.Step(now)
+			if step < deliveredSteps {
+				d.Delivered()
+			}
+			action := d.Step(now)
+			if action == Probe {
+				probes++
+			}
+			if d.State() != usual.State() || !d.Next().Equal(usual.Next()) {
+				t.Fatalf("step %d: %v until %v, want %v until %v", step, d.State(), d.Next(), usual.State(), usual.Next())
+			}
+		}
+		if reported := d.Evidence(d.Next()).Probes; probes != want || reported != want {
+			t.Errorf("delivered in %d steps: %d probes, %d reported, want %d", deliveredSteps, probes, reported, want)
+		}
+	}
+}
+
+func TestDeliveredKeepsProbeOfHint(t *testing.T) {
+	d := NewSchedule(Default(), epoch)
+	d.Hint(epoch)
+	d.Delivered()
+	action := d.Step(epoch)
+	if action != Probe {
+		t.Errorf("got %v, want a probe", action)
+	}
+}
