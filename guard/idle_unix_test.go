@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -16,10 +17,11 @@ import (
 	"vigil/guard"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/subscriber"
 )
 
-// Idle guarded connections cost at most 1.5 times the CPU time of nats.go with a PING every second. The server runs in
-// another process, so its CPU time does not count.
+// Many idle connections of the guard or the subscriber cost at most 1.5 times the CPU time of nats.go with a PING every
+// second. A single one shares no wake-ups, and is only measured. The server runs in another process, and does not count.
 func TestIdleCost(t *testing.T) {
 	testenv.NeedLong(t)
 	file := filepath.Join(t.TempDir(), "nats.conf")
@@ -30,27 +32,49 @@ func TestIdleCost(t *testing.T) {
 	defer cancel()
 	p := testenv.MustGet[*fault.Process](t)(fault.StartProcess(ctx, fault.Command{Env: []string{serverEnv + "=" + file}}))
 	t.Cleanup(p.Kill)
-	var ratios []float64
-	for range 3 {
-		plain := idleCost(t, p.URL(), nats.PingInterval(time.Second))
-		guarded := idleCost(t, p.URL(), guard.Option(guard.Config{}))
-		t.Logf("of one core: nats.go %.2f %%, guarded %.2f %%, %.2f times as much", 100*plain, 100*guarded, guarded/plain)
-		ratios = append(ratios, guarded/plain)
+	withOption := func(option nats.Option) connectFunc {
+		return func(t *testing.T) func() {
+			return testenv.MustGet[*nats.Conn](t)(natsConnect(p.URL(), option)).Close
+		}
 	}
-	slices.Sort(ratios)
-	if median := ratios[1]; median > 1.5 {
-		t.Errorf("the guard costs %.2f times as much", median)
+	connectSubscriber := func(t *testing.T) func() {
+		s := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), p.URL(), subscriber.Config{}))
+		return func() { _ = s.Close() }
+	}
+	for _, connections := range []int{1, 500} {
+		t.Run(strconv.Itoa(connections), func(t *testing.T) {
+			ratios := make(map[string][]float64)
+			for range 3 {
+				plain := idleCost(t, connections, withOption(nats.PingInterval(time.Second)))
+				guarded := idleCost(t, connections, withOption(guard.Option(guard.Config{})))
+				own := idleCost(t, connections, connectSubscriber)
+				t.Logf("of one core: nats.go %.3f %%, guard %.3f %%, subscriber %.3f %%", 100*plain, 100*guarded, 100*own)
+				ratios["guard"] = append(ratios["guard"], guarded/plain)
+				ratios["subscriber"] = append(ratios["subscriber"], own/plain)
+			}
+			for name, all := range ratios {
+				slices.Sort(all)
+				median := all[1]
+				t.Logf("the %s costs %.2f times as much as nats.go", name, median)
+				if median > 1.5 && connections > 1 {
+					t.Errorf("the %s costs more than 1.5 times as much", name)
+				}
+			}
+		})
 	}
 }
 
-// idleCost returns the part of a core that this process uses for 500 idle connections.
-func idleCost(t *testing.T, url string, option nats.Option) float64 {
-	const connections = 500
+// connectFunc opens one connection.
+type connectFunc func(*testing.T) (closeConn func())
+
+// idleCost returns the part of a core that this process uses for idle connections.
+func idleCost(t *testing.T, connections int, connect connectFunc) float64 {
 	start := time.Now()
 	for i := range connections {
 		// The connections begin at different times, as in a real program. Otherwise their timers would fire together.
-		time.Sleep(time.Until(start.Add(time.Duration(i) * time.Second / connections)))
-		defer testenv.MustGet[*nats.Conn](t)(natsConnect(url, option)).Close()
+		time.Sleep(time.Until(start.Add(time.Duration(i) * time.Second / time.Duration(connections))))
+		closeConn := connect(t)
+		defer closeConn()
 	}
 	time.Sleep(time.Second) // the measurement omits the first PING interval, which is not typical
 	start, before := time.Now(), cpuTime(t)

@@ -98,6 +98,9 @@ func (r *reader) handlePong() {
 	co.mu.Lock()
 	ping, loss := r.tx.handlePong(c)
 	refused, number, isSpare := r.rx.takeRefusedSubs(c, ping.subs), co.connNumber(c), co.spare == c
+	if co.own == c {
+		co.status.Evidence = c.CurrentEvidence(co.status.Evidence)
+	}
 	if c.in.wakeOnPong {
 		signal(co.wake)
 	}

@@ -20,6 +20,7 @@ type watcher struct {
 func (w watcher) run() {
 	w.watch.echoDue = w.login.confirmedAt.Add(w.core.cfg.RoutedProbe)
 	detection := liveness.Watcher{Conn: w, Transport: w.nc, Activity: w.Activity, Heartbeat: w.core.cfg.Heartbeat, Bound: w.core.cfg.Heartbeat.Bound()}
+	detection.Align = liveness.IsKernelSocket(w.nc) // tests in virtual time rely on exact times
 	for {
 		loss := detection.Run(w.closed)
 		if loss == nil {
@@ -82,6 +83,7 @@ func (w watcher) Facts(now time.Time) liveness.Facts {
 		Answers: w.tracker.takeAnswers(), Received: w.Received.Load() - w.tracker.pongs.Received,
 	}, Unheard: w.watch.unheard}
 	w.watch.unheard = nil
+	f.HasProxy = w.tracker.path.HasProxy()
 	f.IsWaiting = !w.control.ping.IsZero()
 	if f.Unanswered > 0 {
 		f.OldestEnd = cmp.Or(w.tracker.waiting[0].end, liveness.NotWritten)

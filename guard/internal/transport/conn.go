@@ -84,6 +84,7 @@ func New(host Host, client *Client, d Dialled) *Conn {
 	c.peer.server.Name = d.Address
 	c.peer.path = liveness.NewPath(d.Conn, c.Activity)
 	c.pings.lastPong.PingSent = time.Now()
+	c.pings.toPinger = make(chan *ping)
 	c.end.done = make(chan struct{})
 	c.end.finished = make(chan struct{})
 	c.end.mayReport = make(chan struct{})

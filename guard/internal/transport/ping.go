@@ -22,9 +22,26 @@ func (c *Conn) SendPing() {
 		return
 	}
 	c.out.published.expectPing(&p.socketCount)
-	// Owned by the transport. Ends when the PONG arrives, or when the transport has ended and no
-	// write holds nats.go's lock.
-	go c.exchangePing(p)
+	select {
+	case c.pings.toPinger <- p:
+	default: // the pinger still waits for a PONG
+		// Owned by the transport. Ends when the PONG arrives, or when the transport has ended and
+		// no write holds nats.go's lock.
+		go c.exchangePing(p)
+	}
+}
+
+// runPinger sends one PING at a time. A new goroutine for each would have to grow its stack, which
+// takes a tenth of the CPU time of an idle transport.
+func (c *Conn) runPinger() {
+	for {
+		select {
+		case p := <-c.pings.toPinger:
+			c.exchangePing(p)
+		case <-c.Done():
+			return
+		}
+	}
 }
 
 func (c *Conn) exchangePing(p *ping) {
@@ -43,9 +60,6 @@ func (c *Conn) exchangePing(p *ping) {
 	c.confirm(p, pong.At)
 	pong.MayHaveNewServers = c.pings.countPong(c.Activity.Received.Load())
 	c.host.OnPong(c, pong)
-	if !pong.MayHaveNewServers { // then nothing but PONGs has arrived
-		c.postponeCheck()
-	}
 }
 
 // confirm records that the server has all data before p. The lock keeps an older PONG from

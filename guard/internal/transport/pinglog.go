@@ -38,7 +38,8 @@ func (p *ping) isWritten() bool { return p.end != 0 }
 
 // pingLog has the PINGs and PONGs of a transport.
 type pingLog struct {
-	flushes flushLog // needs no lock
+	flushes  flushLog   // needs no lock
+	toPinger chan *ping // unbuffered; fixed after construction
 
 	mu sync.Mutex
 
@@ -141,7 +142,7 @@ func (l *pingLog) markAnsweredLocked(p *ping, a *liveness.Activity, now time.Tim
 	if i < 0 {
 		return false
 	}
-	l.unanswered = l.unanswered[i+1:]
+	l.unanswered = slices.Delete(l.unanswered, 0, i+1)
 	if heard := a.LastHeard(); heard.Before(p.sent) { // the PONG arrived before markWritten
 		p.sent = heard
 	}

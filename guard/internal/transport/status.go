@@ -21,7 +21,7 @@ func (c *Conn) Describe(s *connection.Status) {
 	c.detection.mu.Lock()
 	defer c.detection.mu.Unlock()
 	s.Promise = c.detection.promise
-	s.Evidence = c.detection.evidence
+	s.Evidence = c.Activity.CurrentEvidence(c.detection.evidence)
 }
 
 // RTT returns the round trip of the last PING that was answered.

@@ -15,8 +15,8 @@ const slowWrite = 200 * time.Millisecond
 
 // detection is the state of the watcher.
 type detection struct {
-	watcher    atomic.Pointer[liveness.Watcher] // nil before Watch
-	isSlowLink bool                             // owned by the watcher
+	isWatched  atomic.Bool
+	isSlowLink bool // owned by the watcher
 
 	mu sync.Mutex
 
@@ -35,17 +35,19 @@ func (c *Conn) Watch() {
 		Bound:     c.client.cfg.Heartbeat.Bound(),
 		Align:     true,
 	}
-	isFirst := c.detection.watcher.CompareAndSwap(nil, w)
+	isFirst := c.detection.isWatched.CompareAndSwap(false, true)
 	if !isFirst {
 		return
 	}
 	// Owned by the transport. Ends with it.
 	go c.runWatcher(w)
+	// Owned by the transport. Ends with it, when no write holds nats.go's lock.
+	go c.runPinger()
 	c.SendPing() // its PONG confirms all subscriptions
 }
 
 // IsWatched reports whether Watch was called.
-func (c *Conn) IsWatched() bool { return c.detection.watcher.Load() != nil }
+func (c *Conn) IsWatched() bool { return c.detection.isWatched.Load() }
 
 func (c *Conn) runWatcher(w *liveness.Watcher) {
 	for {
@@ -63,24 +65,6 @@ func (c *Conn) runWatcher(w *liveness.Watcher) {
 		if !isAlive {
 			return
 		}
-	}
-}
-
-// postponeCheck is called after a PONG on an idle transport. If no other PING is unanswered, the
-// watcher has nothing to do until the next one is due. The lock keeps a new PING from coming
-// between.
-func (c *Conn) postponeCheck() {
-	c.pings.mu.Lock()
-	defer c.pings.mu.Unlock()
-	if len(c.pings.unanswered) > 0 {
-		return
-	}
-	d := &c.detection
-	isPostponed := d.watcher.Load().Postpone()
-	if isPostponed { // the status must not show the unanswered PING of the last check
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.evidence = heartbeat.Evidence{LastHeard: c.Activity.LastHeard()}
 	}
 }
 
@@ -102,6 +86,7 @@ func (c watched) Facts(time.Time) liveness.Facts {
 	return liveness.Facts{
 		Reading:   isReading,
 		Writing:   c.out.isBusy.Load(),
+		HasProxy:  c.Path().HasProxy(),
 		Suspended: liveness.Suspended(),
 		Pings:     c.pings.takeFacts(c.Activity, excusedUntil),
 	}

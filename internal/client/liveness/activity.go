@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/heartbeat"
 	"vigil/internal/client/sockerr"
 )
 
@@ -21,6 +22,8 @@ type Activity struct {
 	noTCP      atomic.Bool   // the kernel has no usable data about the connection
 	wakeOnData atomic.Bool   // wake the Watcher when data arrives
 	wake       chan struct{} // holds a token when the Watcher must check now
+
+	timer atomic.Pointer[checkTimer] // nil while no Watcher runs
 
 	// mayHaveOldData is set while the connection is stale, if there is no TCP_INFO. The socket may still have data from before
 	// the loss. Then only a read that has waited is a sign of life.
@@ -83,6 +86,16 @@ func (a *Activity) LastHeard() time.Time {
 	return now.Add(time.Duration(a.lastByte.Load()) - now.Sub(a.base))
 }
 
+// CurrentEvidence returns the evidence of the last check, without PINGs that were answered since. No check follows a
+// prompt PONG.
+func (a *Activity) CurrentEvidence(last heartbeat.Evidence) heartbeat.Evidence {
+	heard := a.LastHeard()
+	if last.Probes == 0 || heard.Before(last.LastProbe) {
+		return last
+	}
+	return heartbeat.Evidence{LastHeard: heard}
+}
+
 // RoutesLagSince returns Check.RoutesLagSince of the Watcher's last check.
 func (a *Activity) RoutesLagSince() time.Time {
 	if t := a.routesLagSince.Load(); t != nil {
@@ -130,6 +143,9 @@ func (s *Socket) Read(b []byte) (int, error) {
 		a.lastByte.Store(int64(time.Since(a.base)))
 	}
 	a.Received.Add(int64(n))
+	if t := a.timer.Load(); t != nil && t.mayPostpone.Load() {
+		t.handleData(a.LastHeard())
+	}
 	if a.wakeOnData.Load() {
 		a.WakeWatcher()
 	}

@@ -17,6 +17,7 @@ type Facts struct {
 	Reading    bool             // the reader waits for data
 	Writing    bool             // a write is in progress, and the reader may have to wait for it: see findSignOfLife
 	CannotPing bool             // a PING must wait for the rest of a message, from another connection: silence does not count
+	HasProxy   bool             // Path.HasProxy: the kernel's data describes only a part of the path
 	Unheard    *connection.Loss // the server has reported that it does not receive our data
 	Wake       time.Time        // the latest time for the next check, zero for no limit
 	Suspended  time.Duration    // how long the machine has been suspended since its start
@@ -48,6 +49,10 @@ type Decision struct {
 	Ping   bool               // send a PING
 	Loss   *connection.Loss   // why the connection is stale, nil if it is not
 	Events []connection.Event // to emit; the caller sets Event.Server
+
+	// OnlyAwaitsData is set if data that arrives before Next makes that check needless. The next one is then due with
+	// the detector's next PING.
+	OnlyAwaitsData bool
 
 	State    heartbeat.State    // alive, suspect or dead
 	Evidence heartbeat.Evidence // the silence, and the unanswered PINGs
@@ -143,6 +148,9 @@ func (c *Check) Step(f Facts) Decision {
 	if wasSuspended || c.isPingLate(&f) {
 		d.Resumed(f.Now)
 	}
+	if bursts, ok := d.(interface{ Delivered() }); ok && c.isNothingLost(&f) {
+		bursts.Delivered()
+	}
 	action := d.Step(f.Now)
 	result := Decision{State: d.State(), Evidence: d.Evidence(f.Now), Promise: d.Promise()}
 	if action == heartbeat.Probe && result.Evidence.Probes == 1 {
@@ -180,6 +188,9 @@ func (c *Check) Step(f Facts) Decision {
 	if !f.Wake.IsZero() && f.Wake.Before(result.Next) {
 		result.Next = f.Wake
 	}
+	isIdle := result.Evidence.Probes > 0 && f.Reading && f.Received < busyBytes
+	isHealthy := result.State == heartbeat.StateAlive && f.Unanswered == 0 && c.routes.since.IsZero()
+	result.OnlyAwaitsData = isIdle && isHealthy && f.Wake.IsZero()
 
 	switch {
 	case result.Loss != nil || result.State == stateBefore: // no event: the caller of Run reports the loss
@@ -205,6 +216,17 @@ func (c *Check) RoutesLagSince() time.Time { return c.routes.since }
 // isHeld reports whether the program delays the reader.
 func isHeld(f *Facts) bool { return !f.Reading && f.Now.Sub(f.LastByte) > readSlack }
 
+// isKernelIdle reports whether all data that was written is acknowledged.
+func isKernelIdle(f *Facts) bool { return f.TCP.Known && f.TCP.Unacked == 0 && f.TCP.Unsent == 0 }
+
+// isNothingLost reports whether this silence has no sign of a lost packet. More PINGs would then only load a slow server.
+func (c *Check) isNothingLost(f *Facts) bool {
+	mayHaveGap := f.TCP.Unread > 0
+	// A lost PONG takes the PING's acknowledgement with it. TCP repeats the PING, and gets only the acknowledgement.
+	hasResent := f.TCP.Resent != c.tcpAtPing.Resent
+	return isKernelIdle(f) && !mayHaveGap && !hasResent && !f.HasProxy
+}
+
 // isPingLate reports whether the detector waits for the answer to a PING that this program has not written, although the
 // kernel has nothing else to send. In a program that keeps all CPUs busy, the writer can wait for seconds while timers fire.
 func (c *Check) isPingLate(f *Facts) bool {
@@ -212,11 +234,10 @@ func (c *Check) isPingLate(f *Facts) bool {
 	if !f.IsWaiting || e.Probes == 0 || e.Silence > c.Bound+maxPingDelay {
 		return false
 	}
-	isKernelIdle := f.TCP.Known && f.TCP.Unacked == 0 && f.TCP.Unsent == 0
 	isNoneWritten := f.Unanswered == 0 || f.OldestEnd == NotWritten
 	// A written PING that is older than the detector's may have a PONG that this program has not handled yet.
 	hasSentNothing := f.TCP.Acked == c.tcpAtPing.Acked
-	return isKernelIdle && (isNoneWritten || hasSentNothing)
+	return isKernelIdle(f) && (isNoneWritten || hasSentNothing)
 }
 
 // findSignOfLife returns the time of the server's last sign of life.

@@ -37,6 +37,7 @@
 //	silence        wakes a driver when a line is silent for unusually long
 //	await          waits until a stale connection works again
 //	watcher        collects the facts, calls check, and applies its decision
+//	checktimer     wakes the watcher, on an idle connection only once for each PING
 //	activity       counts the data that the reader and the writer transfer
 //	pongs          the time from which messages may be missed
 //	routelag       the same, while the routes of a server may still lag after a silence

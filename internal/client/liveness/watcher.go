@@ -2,7 +2,6 @@ package liveness
 
 import (
 	"net"
-	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -32,7 +31,6 @@ type Watcher struct {
 	Align     bool          // check a healthy connection at the same moments as others, to save CPU time: see aligned
 
 	check Check
-	timer atomic.Pointer[time.Timer] // for the next check of Run; nil before the first Run
 }
 
 // Run returns the reason as soon as the connection is stale, or nil when the channel gone is closed. If data arrives
@@ -41,18 +39,20 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 	w.check.Bound = w.Bound
 	w.check.routes.since = w.Activity.RoutesLagSince() // a spare line has had another Watcher
 	w.check.Restart(w.Conn.Detector(), time.Now(), w.check.detector != nil)
-	cfg, ok := w.Heartbeat.(heartbeat.Config)
-	eager := ok && cfg.Nearer() // with this heartbeat, arriving data may make the next check due earlier
+	cfg, hasFixedTimes := w.Heartbeat.(heartbeat.Config)
+	idle := cfg.WithDefaults().Idle
+	eager := hasFixedTimes && cfg.Nearer() // with this heartbeat, arriving data may make the next check due earlier
 	w.Activity.wakeOnData.Store(eager)
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	w.timer.Store(timer)
+	timer := newCheckTimer(func(heard time.Time) time.Time { return w.align(heard.Add(idle), heard) })
+	w.Activity.timer.Store(timer)
+	defer w.Activity.timer.Store(nil)
 	for {
 		select {
 		case <-gone:
 			return nil
 		case <-w.Activity.wake:
-		case <-timer.C:
+		case <-timer.planned.C:
+		case <-timer.postponed.C:
 		}
 		now := time.Now()
 		f := w.Conn.Facts(now)
@@ -60,6 +60,8 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		f.TCP, f.ServerBuffer = tcpInfo(w.Transport, w.Activity)
 		d := w.check.Step(f)
 		w.Activity.setRoutesLagSince(w.check.RoutesLagSince())
+		// The PONG can arrive before Apply returns, so the timer is set first.
+		timer.set(w.align(d.Next, d.Evidence.LastHeard), hasFixedTimes && d.OnlyAwaitsData)
 		w.Conn.Apply(d, now)
 		if d.Loss != nil {
 			return d.Loss
@@ -68,25 +70,14 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		if w.Activity.wakeOnData.Swap(wakeOnData) != wakeOnData && w.Activity.LastHeard().After(f.LastByte) {
 			w.Activity.WakeWatcher() // the data arrived before wakeOnData was set
 		}
-		if w.Align && ok {
-			d.Next = aligned(d.Next, d.Evidence.LastHeard, cfg.WithDefaults())
-		}
-		timer.Reset(time.Until(d.Next))
 	}
 }
 
-// Postpone moves the next check to the time of the next PING. Call it if all PINGs are answered and nothing but PONGs
-// arrives. It saves the check that would only find that the PONG has arrived: half of all checks of an idle connection.
-// It returns false if the heartbeat has no fixed times. It may be called from any goroutine: even a late call does not
-// move a check beyond the first PING of a silence.
-func (w *Watcher) Postpone() bool {
-	cfg, ok := w.Heartbeat.(heartbeat.Config)
-	timer := w.timer.Load()
-	if !ok || timer == nil {
-		return false
+// align returns the time for a check that is due at next.
+func (w *Watcher) align(next, lastHeard time.Time) time.Time {
+	cfg, hasFixedTimes := w.Heartbeat.(heartbeat.Config)
+	if !w.Align || !hasFixedTimes {
+		return next
 	}
-	cfg = cfg.WithDefaults()
-	heard := w.Activity.LastHeard()
-	timer.Reset(time.Until(aligned(heard.Add(cfg.Idle), heard, cfg)))
-	return true
+	return aligned(next, lastHeard, cfg.WithDefaults())
 }
