@@ -41,11 +41,8 @@ type publisher struct {
 	// subscriber.
 	published     tally
 	noSubscribers uint64
-	// fan is set while all messages of the batch have the same route, and its subscribers can share
-	// one copy, see fanOut. Otherwise it is nil.
-	fan     *fanOut
-	sharing sharing // for subscribers that lag
-	mapped  []byte  // buffer for a subject that Mappings have changed
+	sharing       sharing
+	mapped        []byte // buffer for a subject that Mappings have changed
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
 	// stallLeft is how long this batch may still wait, see stall.
@@ -133,10 +130,10 @@ func (p *publisher) route(op *wire.Op) {
 		op.Subject = m.apply(&p.mapped, op.Subject)
 	}
 	r := p.lookup(op.Subject)
-	// A message that causes no output is only counted. But if the batch shares copies (p.fan), the message
+	// A message that causes no output is only counted. But if the batch shares copies (p.sharing.fan), the message
 	// goes on to deliverRoute, which ends the sharing.
 	nothingToSend := r.noSubscribers && op.Reply == nil && p.client.session.quiet // no MSG, 503 or +OK
-	if nothingToSend && p.fan == nil {
+	if nothingToSend && p.sharing.fan == nil {
 		p.countNoSubscribers()
 		return
 	}
@@ -157,7 +154,7 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message with the trust mayRequest to the subscribers of its route. sender is the client
 // that has published it.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
-	if r.single && p.fan == nil { // the usual case
+	if r.single && p.sharing.fan == nil { // the usual case
 		t := &r.plain[0]
 		delivered := t.appendNext(op) || p.deliver(t, op, sender)
 		if !delivered {
@@ -166,14 +163,14 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
 		return
 	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
-	if canShare && p.fan == nil {
+	if canShare && p.sharing.fan == nil {
 		p.tryFanOut(r.fan)
 	}
-	if canShare && p.fan == r.fan {
+	if canShare && p.sharing.fan == r.fan {
 		p.stageShared(op)
 		return
 	}
-	if p.fan != nil {
+	if p.sharing.fan != nil {
 		p.splitFanOut()
 	}
 	delivered := false
@@ -188,7 +185,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
 // deliverAll stages a message for each subscription of a route, and for one member of each queue
 // group. It leaves out the receivers that need more trust. sender is nil for a message of the broker itself.
 func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *Endpoint) {
-	if p.fan != nil {
+	if p.sharing.fan != nil {
 		p.splitFanOut()
 	}
 	delivered, limited := false, trust < r.trustNeeded
@@ -456,7 +453,7 @@ func (p *publisher) flush() {
 // sendStaged sends the staged output to the outboxes of other clients. It returns the clients whose
 // queue is so long that publishers should wait for them.
 func (p *publisher) sendStaged() (congested []*Endpoint) {
-	if p.fan != nil { // all output is in the shared copies
+	if p.sharing.fan != nil { // all output is in the shared copies
 		congested = p.sendStagedShared(congested)
 		clear(p.dirty)
 		p.dirty = p.dirty[:0]
