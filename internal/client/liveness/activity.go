@@ -17,13 +17,11 @@ type Activity struct {
 	Busy     atomic.Bool  // the reader handles data, and does not wait in Read
 	InRead   atomic.Bool  // a Read of the transport is in progress
 
-	base       time.Time
-	lastByte   atomic.Int64  // when data was last read, as a duration since base
-	noTCP      atomic.Bool   // the kernel has no usable data about the connection
-	wakeOnData atomic.Bool   // wake the Watcher when data arrives
-	wake       chan struct{} // holds a token when the Watcher must check now
-
-	timer atomic.Pointer[checkTimer] // nil while no Watcher runs
+	base     time.Time
+	lastByte atomic.Int64 // when data was last read, as a duration since base
+	noTCP    atomic.Bool  // the kernel has no usable data about the connection
+	onData   onData
+	wake     chan struct{} // holds a token when the Watcher must check now
 
 	// mayHaveOldData is set while the connection is stale, if there is no TCP_INFO. The socket may still have data from before
 	// the loss. Then only a read that has waited is a sign of life.
@@ -32,6 +30,12 @@ type Activity struct {
 	routesLagSince atomic.Pointer[time.Time] // nil until the first silence
 
 	handOver
+}
+
+// onData has what the reader does for the Watcher when data arrives.
+type onData struct {
+	wake  atomic.Bool                // wake the Watcher
+	timer atomic.Pointer[checkTimer] // postpone its check; nil while no Watcher runs
 }
 
 // handOver passes a connection from its reader and its writer to HalfClose or Finish.
@@ -143,10 +147,10 @@ func (s *Socket) Read(b []byte) (int, error) {
 		a.lastByte.Store(int64(time.Since(a.base)))
 	}
 	a.Received.Add(int64(n))
-	if t := a.timer.Load(); t != nil && t.mayPostpone.Load() {
+	if t := a.onData.timer.Load(); t != nil && t.mayPostpone.Load() {
 		t.handleData(a.LastHeard())
 	}
-	if a.wakeOnData.Load() {
+	if a.onData.wake.Load() {
 		a.WakeWatcher()
 	}
 	return n, err

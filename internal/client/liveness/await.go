@@ -8,7 +8,7 @@ import (
 
 // AwaitByte waits until data arrives after the time since, or until gone is closed. No Watcher may run meanwhile.
 func (a *Activity) AwaitByte(since time.Time, gone <-chan struct{}) {
-	a.wakeOnData.Store(true)
+	a.onData.wake.Store(true)
 	for !a.LastHeard().After(since) {
 		select {
 		case <-gone:
@@ -28,7 +28,7 @@ const PollInterval = 20 * time.Millisecond
 // gone is closed. If poll is not nil, it gets the kernel's data every PollInterval meanwhile.
 func (w *Watcher) AwaitRecovery(loss *connection.Loss, gone <-chan struct{}, poll func(connection.TCPEvidence)) bool {
 	isUnheard := loss.Cause == connection.CauseUnheard
-	w.Activity.wakeOnData.Store(!isUnheard)
+	w.Activity.onData.wake.Store(!isUnheard)
 	w.Activity.MarkStale(loss)
 	defer w.Activity.mayHaveOldData.Store(false)
 	var ticks <-chan time.Time

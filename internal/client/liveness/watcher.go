@@ -42,10 +42,10 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 	cfg, hasFixedTimes := w.Heartbeat.(heartbeat.Config)
 	idle := cfg.WithDefaults().Idle
 	eager := hasFixedTimes && cfg.Nearer() // with this heartbeat, arriving data may make the next check due earlier
-	w.Activity.wakeOnData.Store(eager)
+	w.Activity.onData.wake.Store(eager)
 	timer := newCheckTimer(func(heard time.Time) time.Time { return w.align(heard.Add(idle), heard) })
-	w.Activity.timer.Store(timer)
-	defer w.Activity.timer.Store(nil)
+	w.Activity.onData.timer.Store(timer)
+	defer w.Activity.onData.timer.Store(nil)
 	for {
 		select {
 		case <-gone:
@@ -67,8 +67,8 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 			return d.Loss
 		}
 		wakeOnData := eager || d.State == heartbeat.StateSuspect
-		if w.Activity.wakeOnData.Swap(wakeOnData) != wakeOnData && w.Activity.LastHeard().After(f.LastByte) {
-			w.Activity.WakeWatcher() // the data arrived before wakeOnData was set
+		if w.Activity.onData.wake.Swap(wakeOnData) != wakeOnData && w.Activity.LastHeard().After(f.LastByte) {
+			w.Activity.WakeWatcher() // the data arrived before onData.wake was set
 		}
 	}
 }
