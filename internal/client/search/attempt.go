@@ -81,7 +81,9 @@ func (r *round[C]) reportSilence(ctx context.Context, a *attempt, silence time.D
 	if !isNeeded || silence >= maxQueueTime || r.plan.request.Once {
 		return false
 	}
-	r.reportLate(ctx, a, Failure{NoInfo, err})
+	if !r.isPaused(a) {
+		r.reportLate(ctx, a, Failure{NoInfo, err})
+	}
 	return true
 }
 
@@ -92,13 +94,17 @@ func (r *round[C]) watch(ctx context.Context, a *attempt) {
 	sleep(ctx, first+r.host.LinkTime)
 	if a.isConnected.Load() {
 		sleep(ctx, a.timeouts.late-first)
-		for ctx.Err() == nil && r.host.IsPaused != nil && r.host.IsPaused(a.target) {
+		for ctx.Err() == nil && r.isPaused(a) {
 			sleep(ctx, ParallelDelay)
 		}
 	}
 	if ctx.Err() == nil {
 		r.reportLate(ctx, a, Failure{NoAnswer, context.DeadlineExceeded})
 	}
+}
+
+func (r *round[C]) isPaused(a *attempt) bool {
+	return r.host.IsPaused != nil && r.host.IsPaused(a.target)
 }
 
 func (r *round[C]) reportLate(ctx context.Context, a *attempt, f Failure) {

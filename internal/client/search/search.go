@@ -14,7 +14,7 @@ type Host[C any] struct {
 	// Overlaps is for a Try that cannot see whether it makes progress. The search then decides by the clock when an attempt
 	// is late, and Try must have a timeout of its own.
 	Overlaps bool
-	// IsPaused, if set, reports whether the server at t is known to hang. With Overlaps, an attempt that has connected is not
+	// IsPaused, if set, reports whether the server at t is known to hang. An attempt that has connected is not
 	// late meanwhile, so the server gets one at a time. Several calls run at the same time.
 	IsPaused func(t Target) bool
 
