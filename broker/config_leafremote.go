@@ -46,6 +46,7 @@ type LeafRemote struct {
 	// paused if it is stale, but its kernel acknowledges data. It is also how long the broker keeps the connection to a
 	// lost nats-server while no server answers, because the network may only be cut. 0 is 5 s. With a negative value, the
 	// broker does not wait. Set that behind a TCP proxy that the broker cannot detect, where a dead hub looks paused.
+	// A positive value also applies behind a detected proxy or one address, and above 30 s to the only hub.
 	PausedWait time.Duration
 }
 

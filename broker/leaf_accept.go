@@ -285,7 +285,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 		user:          id.user,
 		maxInput:      cmp.Or(id.maxPayload, -1), // for the parser, -1 allows only empty messages
 		detectionTime: a.settings.cfg.LeafPort.DetectionTime,
-		pausedWait:    cmp.Or(a.settings.cfg.LeafPort.PausedWait, defaultPausedWait),
+		pausedWait:    a.settings.cfg.LeafPort.PausedWait,
 	})
 	lc.ready = true
 	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}

@@ -59,7 +59,7 @@ type leafTerms struct {
 	user          *User // of a leaf node that has logged in here, or nil
 	maxInput      int   // the largest payload that the broker accepts from the peer, as in wire.Parser
 	detectionTime time.Duration
-	pausedWait    time.Duration // negative if the broker does not keep a stale connection
+	pausedWait    time.Duration // 0 for the default; negative if the broker does not keep a stale connection
 }
 
 // localSubjects never cross the connection, because each side has its own JetStream.

@@ -155,7 +155,7 @@ func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
 		account:       ls.accounts.table(remote.account()),
 		maxInput:      max(min(s.info.MaxPayload, maxMaxPayload), ls.settings.cfg().MaxPayload) + hubPayloadSlack,
 		detectionTime: remote.detectionTime(),
-		pausedWait:    cmp.Or(remote.PausedWait, defaultPausedWait),
+		pausedWait:    remote.PausedWait,
 	})
 	lc.leaf = l
 	return lc

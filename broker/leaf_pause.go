@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -14,8 +15,6 @@ import (
 // will deliver all messages afterwards, unless the broker closes the connection.
 
 const (
-	// defaultPausedWait is the default of PausedWait, as in Vigil's clients.
-	defaultPausedWait = 5 * time.Second
 	// During a pause, the broker decides every pauseStep, and sends a PING every pausePingInterval. Without new data, TCP
 	// would not show that the machine has failed, too.
 	pauseStep, pausePingInterval = 20 * time.Millisecond, 300 * time.Millisecond
@@ -24,15 +23,17 @@ const (
 // awaitStalePeer is called when the peer is stale. It waits if the connection may work again, and reports whether data
 // has arrived after silentSince. It returns false when ended is closed.
 func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{}) (resumed bool) {
+	paused := lc.raw.path.get().PausedWait(lc.pausedWait)
 	wait := stale.PeerWait{
 		Replacement: failover.Replacement{
-			Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince, MaxPause: lc.pausedWait,
+			Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince,
+			MaxPause: cmp.Or(lc.pausedWait, failover.DefaultPausedWait), IsPauseSet: paused.IsSet,
 			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
 		},
 		Began: time.Now(), DetectionTime: lc.detectionTime,
 	}
 	switch {
-	case lc.pausedWait < 0, wait.Acknowledged && lc.raw.path.get().HasProxy():
+	case lc.pausedWait < 0, wait.Acknowledged && paused.Length == 0:
 		return false
 	case wait.Acknowledged:
 		lc.leaves.log.Warn("a leaf connection is silent, but the other machine acknowledges data: waiting for the paused server", lc.logAttrs()...)

@@ -80,6 +80,10 @@ func TestLeafWaitsForPausedHub(t *testing.T) {
 			t.Error(log)
 		}
 	})
+	t.Run("a set wait applies behind a tunnel", func(t *testing.T) {
+		log := begin(t, patience, startPausedHub(t, `"port":1,`, true).url)
+		log.await(t, waiting, 1)
+	})
 	t.Run("another server takes over", func(t *testing.T) {
 		paused, other := startPausedHub(t, "", true), startPausedHub(t, "", false)
 		log := begin(t, 100*time.Millisecond, paused.url, other.url)
@@ -89,7 +93,7 @@ func TestLeafWaitsForPausedHub(t *testing.T) {
 	for name, c := range map[string]struct {
 		fields string
 		wait   time.Duration
-	}{"turned off": {"", -1}, "behind a tunnel": {`"port":1,`, patience}, "behind a sidecar": {`"client_ip":"192.0.2.7",`, patience}} {
+	}{"turned off": {"", -1}, "behind a tunnel": {`"port":1,`, 0}, "behind a sidecar": {`"client_ip":"192.0.2.7",`, 0}} {
 		t.Run(name, func(t *testing.T) {
 			log := begin(t, c.wait, startPausedHub(t, c.fields, true).url)
 			log.await(t, lost, 1)
@@ -159,7 +163,7 @@ func TestLeafBrokersDetectProxy(t *testing.T) {
 func TestLeafDetectsProxyByRoundTrips(t *testing.T) {
 	t.Parallel()
 	hub := startPausedHub(t, "", true)
-	remote := broker.LeafRemote{URLs: []string{hub.url}, DetectionTime: 600 * time.Millisecond, PausedWait: patience}
+	remote := broker.LeafRemote{URLs: []string{hub.url}, DetectionTime: 600 * time.Millisecond}
 	_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{remote}})
 	conn := testenv.Await(t, "the leaf node", hub.loggedIn)
 	testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
