@@ -235,6 +235,7 @@ func (p *watchedPeer) Facts(time.Time) liveness.Facts {
 	f.Last, f.Answers, f.Received = p.lastPing, p.answers, p.Activity.Received.Load()-p.pongs.Received
 	p.pings.describe(&f.Pings, p.waiting)
 	f.CannotPing = p.inMessage.Load() && !p.isWriting.Load() && len(p.pings.own) == 0
+	f.HasProxy = p.path.HasProxy()
 	p.answers = nil
 	return f
 }

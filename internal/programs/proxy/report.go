@@ -97,7 +97,7 @@ func (c *clientState) status() connection.Status {
 	known := c.server.evidence()
 	s := connection.Status{
 		State: connection.StateConnected, Since: c.since, Server: c.server.url, LastHeard: c.server.Activity.LastHeard(),
-		RTT: known.rtt, Unconfirmed: known.unconfirmed, Promise: c.decision.Promise, Evidence: c.decision.Evidence,
+		RTT: known.rtt, Unconfirmed: known.unconfirmed, Promise: c.decision.Promise, Evidence: c.server.Activity.CurrentEvidence(c.decision.Evidence),
 	}
 	if c.decision.State == heartbeat.StateSuspect {
 		s.State = connection.StateSuspect
