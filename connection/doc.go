@@ -69,7 +69,7 @@
 // is in the same domain or certificate as the server's own.
 //
 // While a Config.Dial has not returned, it is called again every 250 ms, up to 4 calls at a time. Set
-// Config.IgnoreAnnounced if it cannot reach the announced servers. After two unfinished TLS handshakes the server is probably
+// Config.IgnoreAnnounced if it cannot reach the announced servers. After two unfinished TLS handshakes a nats-server is probably
 // overloaded, so attempts are 9 to 15 s apart.
 //
 // While Replay or Store cannot reach JetStream, the client checks another server of its cluster every 1 to 8 s, on a

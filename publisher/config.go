@@ -149,7 +149,7 @@ type Config struct {
 	GiveUpAfter time.Duration
 
 	// AttemptTimeout limits one attempt to connect. 0 sets no limit for the whole attempt, but it fails if there is no
-	// progress for 2 s, or for up to 15 s if the broker was slow before. Set AttemptTimeout if your Dial takes longer
+	// progress for 2 s, or for up to 15 s if the broker was down or slow. Set AttemptTimeout if your Dial takes longer
 	// than 2 s.
 	AttemptTimeout time.Duration
 

@@ -118,7 +118,7 @@ type Config struct {
 	GiveUpAfter time.Duration
 
 	// AttemptTimeout limits one attempt to connect. With 0 an attempt may take long, but it fails if there is no
-	// progress for 2 s, or for up to 15 s if the broker was slow before. Set it if your Dial takes longer than 2 s.
+	// progress for 2 s, or for up to 15 s if the broker was down or slow. Set it if your Dial takes longer than 2 s.
 	AttemptTimeout time.Duration
 
 	// RetryBase and RetryCap limit the random waits between attempts to connect. The first wait is at most RetryBase;
