@@ -109,11 +109,11 @@ func TestSlowConsumer(t *testing.T) {
 // before it is closed.
 func TestStuckConsumerHoldsNobody(t *testing.T) {
 	testenv.NeedAll(t)
-	b := startTest(t, Config{MaxPending: 512 << 20})
+	b := startTest(t, Config{MaxPending: 64 << 20})
 	stuck := rawConn(t, b)
 	rawFlush(t, stuck, "SUB a 1\r\n")
 	pub := rawConn(t, b)
-	const size, messages = 64 << 10, 800
+	const size, messages = 64 << 10, 1000 // almost MaxPending, so that the subscriber is congested
 	message := fmt.Sprintf("PUB a %d\r\n%s\r\n", size, strings.Repeat("x", size))
 	for range messages {
 		if _, err := io.WriteString(pub, message); err != nil {

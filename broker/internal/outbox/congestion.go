@@ -12,11 +12,17 @@ const (
 	congestedLowMemory = 128 << 10
 	// Publishers continue when a congested queue has space for maxDrain bytes. With less, they would wait after each batch.
 	maxDrain = 2 << 20
+	// minHeadroom is space for 64 batches. Each publisher queues a whole batch before it waits. At nats-server, it waits
+	// before each message.
+	minHeadroom = 8 << 20
 )
 
 // highWaterOf returns the number of queued bytes above which a subscriber is congested. It is nats-server's value. The waits
 // delay the other subscribers, too, so they begin only when this one may soon be closed.
-func highWaterOf(maxPending int) int { return maxPending / 4 * 3 }
+// For a maxPending below 32 MiB, the value is lower. Otherwise a few publishers could exceed maxPending before they wait.
+func highWaterOf(maxPending int) int {
+	return max(maxPending/2, min(maxPending/4*3, maxPending-minHeadroom))
+}
 
 // highWaterLocked returns the number of queued bytes above which the subscriber is
 // congested. It is lower while more than half of the memory budget is in use.

@@ -179,7 +179,7 @@ func TestOutboxFailure(t *testing.T) {
 func TestOutboxCongestion(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, 0, 1000)
-		r.put(strings.Repeat("x", 700))
+		r.put(strings.Repeat("x", 400))
 		if r.put(strings.Repeat("x", 50)) {
 			t.Error("held back below the mark")
 		}
@@ -194,9 +194,9 @@ func TestOutboxCongestion(t *testing.T) {
 			t.Fatal("woken while more than half the mark waits")
 		default:
 		}
-		r.stream.allow(300)
+		r.stream.allow(200)
 		<-drained
-		r.put(strings.Repeat("x", 500))
+		r.put(strings.Repeat("x", 400))
 		time.Sleep(2 * stuckAfter)
 		if r.put("x") {
 			t.Error("held back for a stream that has taken nothing for long")
@@ -365,6 +365,14 @@ func TestOutboxWake(t *testing.T) {
 	r.Wake()
 	if got := s.text(); got != "data own own " || !r.empty() {
 		t.Errorf("woken while idle: %q", got)
+	}
+}
+
+func TestHighWater(t *testing.T) {
+	for maxPending, want := range map[int]int{1 << 20: 512 << 10, 20 << 20: 12 << 20, 32 << 20: 24 << 20, 64 << 20: 48 << 20} {
+		if got := highWaterOf(maxPending); got != want {
+			t.Errorf("MaxPending %d: got %d, want %d", maxPending, got, want)
+		}
 	}
 }
 
