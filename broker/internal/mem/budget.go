@@ -175,6 +175,14 @@ func (a *Account) HalfFull() bool {
 	return a != nil && a.budget != nil && a.budget.held.Load() > a.budget.limit.Load()/2
 }
 
+// Limit returns the budget for all clients together, in bytes. math.MaxInt64 is no limit.
+func (a *Account) Limit() int64 {
+	if a == nil || a.budget == nil {
+		return math.MaxInt64
+	}
+	return a.budget.limit.Load()
+}
+
 // IsEvicted reports whether the client is evicted: its connection is being closed to free its
 // memory.
 func (a *Account) IsEvicted() bool { return a.held.Load() == evicted }

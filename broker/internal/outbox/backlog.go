@@ -67,7 +67,7 @@ func (q *Queue) pushRun(r Run) {
 	switch {
 	case isExtended:
 		q.pending += r.Len()
-	case mayShare(q.account.Shared(), q.pending, q.limit):
+	case !q.isCopyCheaper(r.Len()) && mayShare(q.account.Shared(), q.pending, q.limit, q.account.Limit()):
 		q.pending += r.Len()
 		q.account.Share(r.block)
 		q.pushPart(part{run: r})
@@ -76,10 +76,24 @@ func (q *Queue) pushRun(r Run) {
 	}
 }
 
+// isCopyCheaper reports whether a copy of n bytes needs less memory than a further run. A short run can still grow. But
+// if the last one has stayed short, several publishers probably take turns.
+func (q *Queue) isCopyCheaper(n int) bool {
+	if q.backlog == nil {
+		return false
+	}
+	last := q.backlog.last()
+	if last.own != nil {
+		return n <= cap(last.own)-len(last.own)
+	}
+	return max(n, last.run.Len()) < partCost
+}
+
 // mayShare reports whether a queue may refer to a further block, if its blocks have shared bytes. A block can consist mostly
 // of messages for other clients. Without this limit, the subscriber of a rare subject could keep all of them in memory.
-func mayShare(shared int64, pending, limit int) bool {
-	return shared/16 <= int64(pending) && shared/2 <= int64(limit)
+func mayShare(shared int64, pending, limit int, budget int64) bool {
+	wasted := shared - 2*int64(pending) // buffers with copies can be half empty, too
+	return shared/16 <= int64(pending) && shared/2 <= int64(limit) && wasted <= budget/16
 }
 
 func (l *backlog) last() *part { return &l.parts[len(l.parts)-1] }
