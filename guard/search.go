@@ -47,7 +47,7 @@ func newLoginSearch(g *guard, r search.Request, old *transport.Conn) *loginSearc
 	s.Search = search.New(context.Background(), r, search.Host[*candidate]{
 		Timing:   search.ProbeTiming(roundTrips * old.IdleRTT()),
 		Overlaps: true,
-		IsPaused: s.isPaused,
+		Pace:     s.pace,
 		Targets:  func(ctx context.Context) []search.Target { return g.targets(ctx, old) },
 		Try:      s.try,
 		Discard:  (*candidate).close,
@@ -61,11 +61,14 @@ func newLoginSearch(g *guard, r search.Request, old *transport.Conn) *loginSearc
 	return s
 }
 
-func (s *loginSearch) isPaused(t search.Target) bool {
+func (s *loginSearch) pace(t search.Target) search.Pace {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
 	isOld := t.Address == s.old.Address() || t.Address == addressOf(s.old)
-	return isOld && s.guard.driver.machine.LimitsAttempts()
+	if !isOld {
+		return search.NormalPace
+	}
+	return s.guard.driver.machine.Pace()
 }
 
 // try logs in at a server. If that works, it makes the connection for nats.go.

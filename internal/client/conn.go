@@ -114,7 +114,7 @@ type watchState struct {
 	lenientUntil time.Time             // until then, ignore unanswered PINGs: the connection was stale a moment ago
 	staleFrom    time.Time             // deafFrom when the connection last became stale
 	echoDue      time.Time             // when the next echo probe is due
-	isPaused     atomic.Bool           // the supervisor's copy of lines.Machine.LimitsAttempts, for the search
+	pace         atomic.Int32          // the supervisor's copy of lines.Machine.Pace, for the search
 	unheard      *connection.Loss      // set if the server reports that it does not receive our data
 }
 

@@ -52,8 +52,11 @@ func (d *dialer) newSearch(ctx context.Context, r search.Request, old *conn, bef
 	s := &serverSearch{dialer: d, old: old, once: r.Once, effort: effort{shortLived: r.ShortLived}}
 	host := s.host(d.servers.targets)
 	host.Failed = s.recordFailure
-	host.IsPaused = func(t search.Target) bool {
-		return old != nil && t.Address == old.server.address && old.watch.isPaused.Load()
+	host.Pace = func(t search.Target) search.Pace {
+		if old == nil || t.Address != old.server.address {
+			return search.NormalPace
+		}
+		return search.Pace(old.watch.pace.Load())
 	}
 	host.Planned = func(t search.Target, wait time.Duration) {
 		d.mu.Lock()

@@ -143,7 +143,7 @@ func (v *supervisor) step(e lines.Event) {
 		e.Facts = v.facts(now)
 		actions, next := v.machine.Step(now, e)
 		wait.SetTimer(v.timer, next)
-		v.own.watch.isPaused.Store(v.machine.LimitsAttempts())
+		v.own.watch.pace.Store(int32(v.machine.Pace()))
 		for _, a := range actions {
 			v.do(a)
 		}

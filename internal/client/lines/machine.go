@@ -90,10 +90,6 @@ func (m *Machine) IsReplacing() bool {
 	return m.own.state != open || m.isLost() || m.mustMove()
 }
 
-// LimitsAttempts reports whether the address of the own line should get one attempt at a time,
-// because its server is paused. It is the rule for search.Host.IsPaused.
-func (m *Machine) LimitsAttempts() bool { return m.isStale() && m.own.pause.limitsAttempts }
-
 func (m *Machine) record(e Event) {
 	if m.own.state == open && m.now.Sub(m.own.since) >= minLasting {
 		m.shortLived = 0

@@ -7,6 +7,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/search"
 )
 
 // pausePollInterval is how often the machine checks that a paused server is still acknowledging.
@@ -17,9 +18,16 @@ type pause struct {
 	// isAwaited is set during a PausedWait that the user has set. The default does not extend
 	// MaxSearch, because programs rely on that close.
 	isAwaited bool
-	// limitsAttempts is set if the server should get one attempt at a time. It has that one in its
-	// queue, and more would only add to its work.
-	limitsAttempts bool
+	// pace limits the attempts. The server has one in its queue, and more would add to its work.
+	pace search.Pace
+}
+
+// Pace returns search.Host.Pace for the address of the own line.
+func (m *Machine) Pace() search.Pace {
+	if !m.isStale() {
+		return search.NormalPace
+	}
+	return m.own.pause.pace
 }
 
 // pauseOf returns the decisions for a line that has been stale with loss for some time.
@@ -28,8 +36,15 @@ func pauseOf(f *Facts, own Server, loss *connection.Loss, staleFor time.Duration
 	if wait.Length == 0 || !liveness.MayBePaused(loss, f.TCP) {
 		return pause{}
 	}
-	isAwaited := wait.IsSet && staleFor < wait.Length
-	// The address of a cluster may be a load balancer, where the next attempt reaches a peer.
-	hasUseForPeer := !isAwaited || f.HasAlways || f.HasOnDoubt
-	return pause{isAwaited: isAwaited, limitsAttempts: own.Cluster == "" || !hasUseForPeer}
+	p := pause{isAwaited: wait.IsSet && staleFor < wait.Length}
+	// The address may be a load balancer, where only the next attempt reaches a working server.
+	isSingle := own.Cluster == ""
+	wantsSpare := !isSingle && (f.HasAlways || f.HasOnDoubt)
+	switch {
+	case p.isAwaited && !wantsSpare: // the host would not use that server yet
+		p.pace = search.OneAtATime
+	case isSingle: // it has no peer, but may get a successor
+		p.pace = search.SlowPace
+	}
+	return p
 }

@@ -8,6 +8,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/client/search"
 )
 
 // pauseScene is a pause that does not end. All times count from the loss.
@@ -19,7 +20,7 @@ type pauseScene struct {
 	goneFrom time.Duration     // when the acknowledgements end; 0 for never
 }
 
-// run returns when the line is closed, and for how long its server gets one attempt at a time.
+// run returns when the line is closed, and for how long the attempts are limited.
 func (s pauseScene) run() (closed, limited time.Duration) {
 	const interval = 100 * time.Millisecond
 	start := time.Unix(1e9, 0)
@@ -43,7 +44,7 @@ func (s pauseScene) run() (closed, limited time.Duration) {
 		if slices.ContainsFunc(actions, func(a Action) bool { return a.Kind == CloseOwn }) {
 			break
 		}
-		if m.LimitsAttempts() {
+		if m.Pace() != search.NormalPace {
 			limited += interval
 		}
 	}
@@ -78,6 +79,23 @@ func TestPause(t *testing.T) {
 		if closed != tt.closed || limited != tt.limited {
 			t.Errorf("%s: closed after %v, limited for %v; want %v and %v",
 				name, closed, limited, tt.closed, tt.limited)
+		}
+	}
+}
+
+// Behind a load balancer, an attempt can hang although the server has restarted.
+func TestOnlySetWaitStopsOtherAttempts(t *testing.T) {
+	loss := &connection.Loss{Cause: connection.CauseFrozen}
+	for setting, want := range map[time.Duration]search.Pace{
+		-1:          search.NormalPace,
+		0:           search.SlowPace,
+		time.Second: search.SlowPace,
+		time.Minute: search.OneAtATime,
+	} {
+		f := Facts{PausedWait: liveness.Path{}.PausedWait(setting)}
+		got := pauseOf(&f, Server{}, loss, 2*time.Second).pace
+		if got != want {
+			t.Errorf("PausedWait %v: pace %v, want %v", setting, got, want)
 		}
 	}
 }

@@ -81,7 +81,7 @@ func (r *round[C]) reportSilence(ctx context.Context, a *attempt, silence time.D
 	if !isNeeded || silence >= maxQueueTime || r.plan.request.Once {
 		return false
 	}
-	if !r.isPaused(a) {
+	if r.allowsAnother(a) {
 		r.reportLate(ctx, a, Failure{NoInfo, err})
 	}
 	return true
@@ -94,7 +94,7 @@ func (r *round[C]) watch(ctx context.Context, a *attempt) {
 	sleep(ctx, first+r.host.LinkTime)
 	if a.isConnected.Load() {
 		sleep(ctx, a.timeouts.late-first)
-		for ctx.Err() == nil && r.isPaused(a) {
+		for ctx.Err() == nil && !r.allowsAnother(a) {
 			sleep(ctx, ParallelDelay)
 		}
 	}
@@ -103,8 +103,8 @@ func (r *round[C]) watch(ctx context.Context, a *attempt) {
 	}
 }
 
-func (r *round[C]) isPaused(a *attempt) bool {
-	return r.host.IsPaused != nil && r.host.IsPaused(a.target)
+func (r *round[C]) allowsAnother(a *attempt) bool {
+	return r.host.Pace == nil || r.host.Pace(a.target).allowsAnother(time.Since(a.began))
 }
 
 func (r *round[C]) reportLate(ctx context.Context, a *attempt, f Failure) {

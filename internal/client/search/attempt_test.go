@@ -13,20 +13,27 @@ func TestOverlappingAttempts(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		connects bool
+		pace     Pace // during the pause
 		pause    time.Duration
 		want     []float64 // when the attempts begin, in seconds
 	}{
-		{"a silent host", false, time.Hour, []float64{0, 0.5, 1.5, 3.5, 5.5, 7.5, 9.5, 11.5}},
-		{"a silent port", true, 0, []float64{0, 0.5, 1.5, 3.5, 7.5, 11.5}},
-		{"a paused server", true, time.Hour, []float64{0}},
-		{"a reset ends the pause", true, 10 * time.Second, []float64{0, 10, 11}},
+		{"a silent host", false, OneAtATime, time.Hour, []float64{0, 0.5, 1.5, 3.5, 5.5, 7.5, 9.5, 11.5}},
+		{"a silent port", true, NormalPace, 0, []float64{0, 0.5, 1.5, 3.5, 7.5, 11.5}},
+		{"a paused server or a load balancer", true, SlowPace, time.Hour, []float64{0, 4, 8}},
+		{"a paused server", true, OneAtATime, time.Hour, []float64{0}},
+		{"a reset ends the pause", true, OneAtATime, 10 * time.Second, []float64{0, 10, 11}},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			began := time.Now()
 			var got []float64
 			host := hostOf(nil, "a")
 			host.Overlaps = true
-			host.IsPaused = func(Target) bool { return time.Since(began) < tc.pause }
+			host.Pace = func(Target) Pace {
+				if time.Since(began) < tc.pause {
+					return tc.pace
+				}
+				return NormalPace
+			}
 			host.Try = func(ctx context.Context, a Attempt) (string, *Failure) {
 				if tc.connects {
 					a.Connected()
@@ -38,7 +45,7 @@ func TestOverlappingAttempts(t *testing.T) {
 					got = append(got, time.Since(began).Round(100*time.Millisecond).Seconds())
 				}
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 11900*time.Millisecond)
 			defer cancel()
 			New(ctx, Request{}, host).Find()
 			if !slices.Equal(got, tc.want) {

@@ -14,9 +14,8 @@ type Host[C any] struct {
 	// Overlaps is for a Try that cannot see whether it makes progress. The search then decides by the clock when an attempt
 	// is late, and Try must have a timeout of its own.
 	Overlaps bool
-	// IsPaused, if set, reports whether the server at t is known to hang. An attempt that has connected is not
-	// late meanwhile, so the server gets one at a time. Several calls run at the same time.
-	IsPaused func(t Target) bool
+	// Pace, if set, returns the present limit for attempts at t. Several calls run at the same time.
+	Pace func(t Target) Pace
 
 	// Targets returns the servers, the best first. It is called before each attempt.
 	Targets func(ctx context.Context) []Target

@@ -15,6 +15,21 @@ const (
 	maxQueueTime = 15 * time.Second
 )
 
+// Pace limits the attempts that begin while a connected one waits for a paused server.
+type Pace int32
+
+// The paces, from the fastest to the slowest.
+const (
+	NormalPace Pace = iota // the server is not known to be paused
+	SlowPace               // no more often than nats.go
+	OneAtATime
+)
+
+// allowsAnother reports whether another attempt may begin while one of this age is open.
+func (p Pace) allowsAnother(age time.Duration) bool {
+	return p == NormalPace || p == SlowPace && age >= silentRetry
+}
+
 // timeouts has the time limits of one attempt.
 type timeouts struct {
 	late  time.Duration // before INFO; it doubles with each attempt at the address

@@ -51,15 +51,15 @@ func newDialer(cfg Config, st *status) (*dialer, error) {
 	}, nil
 }
 
-// newSearch prepares a search. isPaused is search.Host.IsPaused, and may be nil.
-func (d *dialer) newSearch(ctx context.Context, r search.Request, isPaused func(search.Target) bool) *search.Search[*server] {
+// newSearch prepares a search. pace is search.Host.Pace, and may be nil.
+func (d *dialer) newSearch(ctx context.Context, r search.Request, pace func(search.Target) search.Pace) *search.Search[*server] {
 	targets := d.servers.targets
 	if d.shuffle {
 		seed := maphash.MakeSeed()
 		targets = func(ctx context.Context) []search.Target { return d.servers.shuffledTargets(ctx, seed) }
 	}
 	return search.New(ctx, r, search.Host[*server]{
-		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true, IsPaused: isPaused,
+		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true, Pace: pace,
 		Targets: targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
 	})
 }

@@ -119,7 +119,7 @@ func (d *driver) do(a lines.Action) {
 
 func (d *driver) startSearch(r search.Request) {
 	if d.search == nil {
-		d.search = d.session.proxy.dialer.newSearch(d.session.ctx, r, d.isPaused)
+		d.search = d.session.proxy.dialer.newSearch(d.session.ctx, r, d.pace)
 	}
 	running := d.search
 	d.session.tasks.Go(func() {
@@ -134,10 +134,13 @@ func (d *driver) startSearch(r search.Request) {
 	})
 }
 
-func (d *driver) isPaused(t search.Target) bool {
+func (d *driver) pace(t search.Target) search.Pace {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return t.Address == d.session.server.address && d.machine != nil && d.machine.LimitsAttempts()
+	if t.Address != d.session.server.address || d.machine == nil {
+		return search.NormalPace
+	}
+	return d.machine.Pace()
 }
 
 func (d *driver) recheck(a lines.Action) {
