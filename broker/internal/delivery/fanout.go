@@ -114,7 +114,7 @@ func (f *fanOut) endBatch() {
 	f.runs, f.tally = nil, tally{}
 }
 
-// tryFanOut makes the publisher collect the batch in f. It leaves p.sharing.fan nil if f saves no work, or cannot be
+// tryFanOut makes the publisher collect the batch in f. It leaves p.fan nil if f saves no work, or cannot be
 // used: the batch already has messages that were not collected in f, or a subscription
 // has ended or has a maximum number of messages.
 func (p *publisher) tryFanOut(f *fanOut) {
@@ -139,14 +139,14 @@ func (p *publisher) tryFanOut(f *fanOut) {
 	}
 	savesWork := f.plan()
 	if savesWork {
-		p.sharing.fan = f
+		p.fan = f
 	}
 }
 
 // stageShared appends a message to each copy. If a copy has become large, stageShared
 // sends all output.
 func (p *publisher) stageShared(op *wire.Op) {
-	f, full := p.sharing.fan, false
+	f, full := p.fan, false
 	f.tally.addMessage(op.Content)
 	if f.hasLagging {
 		run := p.sharing.runOf(op, false) // a message with Tail has no headers
@@ -168,8 +168,8 @@ func (p *publisher) stageShared(op *wire.Op) {
 // sendStagedShared sends the copies to the subscribers' outboxes. It appends the
 // subscribers that are congested to the argument, and returns the longer list.
 func (p *publisher) sendStagedShared(congested []*Endpoint) []*Endpoint {
-	f := p.sharing.fan
-	p.sharing.fan = nil
+	f := p.fan
+	p.fan = nil
 	for i := range f.copies {
 		c := &f.copies[i]
 		buf := c.buf
@@ -206,8 +206,8 @@ func (p *publisher) sendStagedShared(congested []*Endpoint) []*Endpoint {
 // splitFanOut copies the shared output to the subscribers' own buffers. It is called when
 // the next message of the batch has other subscribers.
 func (p *publisher) splitFanOut() {
-	f := p.sharing.fan
-	p.sharing.fan = nil
+	f := p.fan
+	p.fan = nil
 	for i := range f.copies {
 		c := &f.copies[i]
 		for _, t := range c.targets {

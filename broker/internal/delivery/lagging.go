@@ -7,11 +7,8 @@ import (
 	"vigil/internal/wire"
 )
 
-// sharing lets several subscribers use one copy of a publisher's message. Its methods are for subscribers that lag.
+// sharing stores a publisher's messages for the subscribers that lag.
 type sharing struct {
-	// fan is set while all messages of the batch have the same route, and its subscribers can share
-	// one copy, see fanOut. Otherwise it is nil.
-	fan *fanOut
 	// isOpen is set while one message goes to several subscriptions. It is then stored only once.
 	isOpen bool
 	store  *messageStore // nil until it is needed, so that idle clients are small

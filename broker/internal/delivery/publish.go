@@ -36,17 +36,32 @@ type publisher struct {
 	ownStage stage    // for replies to the publishing client, and messages to itself
 	dirty    []*stage // the stages with output of this batch, without ownStage
 	// staged is the capacity of the buffers in use, and the length of the stages' runs, in bytes.
-	staged int
-	// published counts the messages of this batch. noSubscribers counts those that had no
-	// subscriber.
-	published     tally
-	noSubscribers uint64
-	sharing       sharing
-	mapped        []byte // buffer for a subject that Mappings have changed
+	staged    int
+	published publishedTally
+	// fan is set while all messages of the batch have the same route, and its subscribers can share
+	// one copy, see fanOut. Otherwise it is nil.
+	fan     *fanOut
+	sharing sharing // for subscribers that lag
+	mapped  []byte  // buffer for a subject that Mappings have changed
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
 	// stallLeft is how long this batch may still wait, see stall.
 	stallLeft time.Duration
+}
+
+// publishedTally counts the messages of a batch.
+type publishedTally struct {
+	tally
+	noSubscribers uint64 // the messages that had no subscriber
+}
+
+// count moves the numbers to the counters of the publishing client and the broker.
+func (t *publishedTally) count(client *Endpoint) {
+	t.moveTo(&client.stats.inMsgs, &client.stats.inBytes)
+	if t.noSubscribers > 0 {
+		client.host.CountNoSubscribers(t.noSubscribers)
+		t.noSubscribers = 0
+	}
 }
 
 // stage is the buffer for the output to one client.
@@ -130,10 +145,10 @@ func (p *publisher) route(op *wire.Op) {
 		op.Subject = m.apply(&p.mapped, op.Subject)
 	}
 	r := p.lookup(op.Subject)
-	// A message that causes no output is only counted. But if the batch shares copies (p.sharing.fan), the message
+	// A message that causes no output is only counted. But if the batch shares copies (p.fan), the message
 	// goes on to deliverRoute, which ends the sharing.
 	nothingToSend := r.noSubscribers && op.Reply == nil && p.client.session.quiet // no MSG, 503 or +OK
-	if nothingToSend && p.sharing.fan == nil {
+	if nothingToSend && p.fan == nil {
 		p.countNoSubscribers()
 		return
 	}
@@ -154,7 +169,7 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message with the trust mayRequest to the subscribers of its route. sender is the client
 // that has published it.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
-	if r.single && p.sharing.fan == nil { // the usual case
+	if r.single && p.fan == nil { // the usual case
 		t := &r.plain[0]
 		delivered := t.appendNext(op) || p.deliver(t, op, sender)
 		if !delivered {
@@ -163,14 +178,14 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
 		return
 	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
-	if canShare && p.sharing.fan == nil {
+	if canShare && p.fan == nil {
 		p.tryFanOut(r.fan)
 	}
-	if canShare && p.sharing.fan == r.fan {
+	if canShare && p.fan == r.fan {
 		p.stageShared(op)
 		return
 	}
-	if p.sharing.fan != nil {
+	if p.fan != nil {
 		p.splitFanOut()
 	}
 	delivered := false
@@ -185,7 +200,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
 // deliverAll stages a message for each subscription of a route, and for one member of each queue
 // group. It leaves out the receivers that need more trust. sender is nil for a message of the broker itself.
 func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *Endpoint) {
-	if p.sharing.fan != nil {
+	if p.fan != nil {
 		p.splitFanOut()
 	}
 	delivered, limited := false, trust < r.trustNeeded
@@ -240,7 +255,7 @@ func (p *publisher) undelivered(op *wire.Op, sender *Endpoint) {
 // countNoSubscribers counts a client's message that had no subscriber.
 func (p *publisher) countNoSubscribers() {
 	if !p.client.IsParticipant() {
-		p.noSubscribers++
+		p.published.noSubscribers++
 	}
 }
 
@@ -428,11 +443,7 @@ func (p *publisher) grow(b []byte, n, size int) []byte {
 
 // flush sends all staged output, the client's own replies last. Then it waits for slow subscribers.
 func (p *publisher) flush() {
-	p.published.moveTo(&p.client.stats.inMsgs, &p.client.stats.inBytes)
-	if p.noSubscribers > 0 {
-		p.client.host.CountNoSubscribers(p.noSubscribers)
-		p.noSubscribers = 0
-	}
+	p.published.count(p.client)
 	if p.cacheBytes != p.chargedBytes { // cached routes count against the memory budget
 		p.client.Memory.Charge(p.cacheBytes - p.chargedBytes)
 		p.chargedBytes = p.cacheBytes
@@ -453,7 +464,7 @@ func (p *publisher) flush() {
 // sendStaged sends the staged output to the outboxes of other clients. It returns the clients whose
 // queue is so long that publishers should wait for them.
 func (p *publisher) sendStaged() (congested []*Endpoint) {
-	if p.sharing.fan != nil { // all output is in the shared copies
+	if p.fan != nil { // all output is in the shared copies
 		congested = p.sendStagedShared(congested)
 		clear(p.dirty)
 		p.dirty = p.dirty[:0]

@@ -110,7 +110,7 @@ func (p *publisher) newTrace(op *wire.Op, published string, isMapped bool) *mess
 
 // deliverTraced delivers a message, unless skipDelivery is set, and adds its receivers to the trace.
 func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trace *messageTrace) {
-	if p.sharing.fan != nil {
+	if p.fan != nil {
 		p.splitFanOut()
 	}
 	delivered := false
