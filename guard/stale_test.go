@@ -83,6 +83,7 @@ func (d oneByOne) Dial(network, address string) (net.Conn, error) {
 // A server's process is paused for longer than the heartbeat's bound. The program gets the events, and misses no
 // message.
 func TestPausedServer(t *testing.T) {
+	testenv.NeedSignals(t)
 	t.Parallel()
 	ca := pki.New(t)
 	cert, key := ca.Write(ca.Issue("127.0.0.1"))

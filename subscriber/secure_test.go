@@ -125,9 +125,11 @@ func secureServers(t *testing.T) []secure {
 	seed, _ := key.Seed()
 	other, _ := nkeys.CreateUser()
 	otherSeed, _ := other.Seed()
+	otherSeedFile := writeFile(t, "", string(otherSeed))
 	op, otherOp := newOperator(t), newOperator(t)
 	creds, _ := op.user(time.Time{})
 	otherCreds, _ := otherOp.user(time.Time{})
+	otherCredsFile := writeFile(t, "", otherCreds)
 	expired, _ := op.user(time.Now().Add(-time.Hour))
 	users := server.Options{Username: "joe", Password: password}
 	withTLS := func(o server.Options, change func(*server.Options, *tls.Config)) server.Options {
@@ -161,14 +163,14 @@ func secureServers(t *testing.T) []secure {
 		}},
 		{name: "nkey", opts: server.Options{Nkeys: []*server.NkeyUser{{Nkey: public}}},
 			cfg: with(auth.NKey(writeFile(t, "", string(seed)))), bad: map[string]bad{
-				"check the seed file /":            {auth: true, cfg: with(auth.NKey(writeFile(t, "", string(otherSeed))))},
-				"cannot use the seed file /nowher": {auth: true, cfg: with(auth.NKey("/nowhere"))},
-				"found no seed":                    {auth: true, cfg: with(auth.NKey(writeFile(t, "", "rubbish")))},
+				"check the seed file " + otherSeedFile: {auth: true, cfg: with(auth.NKey(otherSeedFile))},
+				"cannot use the seed file /nowher":     {auth: true, cfg: with(auth.NKey("/nowhere"))},
+				"found no seed":                        {auth: true, cfg: with(auth.NKey(writeFile(t, "", "rubbish")))},
 			}},
 		{name: "creds", opts: op.opts, cfg: with(auth.Credentials(writeFile(t, "", creds))), bad: map[string]bad{
-			"check the credentials file /": {auth: true, cfg: with(auth.Credentials(writeFile(t, "", otherCreds)))},
-			"whose JWT expired at":         {auth: true, cfg: with(auth.Credentials(writeFile(t, "", expired)))},
-			"no credentials; want a .cred": {auth: true, cfg: with(auth.Credentials(writeFile(t, "", creds[:100])))},
+			"check the credentials file " + otherCredsFile: {auth: true, cfg: with(auth.Credentials(otherCredsFile))},
+			"whose JWT expired at":                         {auth: true, cfg: with(auth.Credentials(writeFile(t, "", expired)))},
+			"no credentials; want a .cred":                 {auth: true, cfg: with(auth.Credentials(writeFile(t, "", creds[:100])))},
 		}},
 		{name: "TLS by URL", opts: withTLS(server.Options{}, nil), scheme: "tls", cfg: trusting, bad: map[string]bad{
 			"is the CA that signed":              {},

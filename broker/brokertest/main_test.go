@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"errors"
 	"os"
 	"testing"
 
@@ -9,10 +10,10 @@ import (
 
 func TestMain(m *testing.M) {
 	testenv.SideBySide(40)
-	// Some tests fail on purpose, and leave files in TMPDIR.
+	// Some tests fail on purpose, and leave files in TMPDIR, or in TMP on Windows.
 	dir, err := os.MkdirTemp("", "")
 	if err == nil {
-		err = os.Setenv("TMPDIR", dir)
+		err = errors.Join(os.Setenv("TMPDIR", dir), os.Setenv("TMP", dir))
 	}
 	if err != nil {
 		panic(err)

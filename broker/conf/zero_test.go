@@ -389,7 +389,9 @@ func startStockStreams(t *testing.T, path string) (url string) {
 
 // Without file storage the broker needs no directory, and creates none.
 func TestNoFileStorageNeedsNoDirectory(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	t.Setenv("TMP", dir) // for Windows
 	url := startStreams(t, write(t, "test.conf", "jetstream { max_memory_store: 100MB, max_file_store: 0 }"))
 	if got := useStreams(t, url); !strings.Contains(got, "CREATE.memory 0,") || !strings.Contains(got, "CREATE.file 10047,") {
 		t.Error(got)

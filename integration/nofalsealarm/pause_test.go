@@ -30,6 +30,7 @@ func startClient(t *testing.T, h *rig.Host) (*fault.Process, *rig.Transcript) {
 // If the process of a client is stopped for a while, the client does not report a dead broker, neither then nor when it
 // continues.
 func TestClientIsPaused(t *testing.T) {
+	testenv.NeedSignals(t)
 	t.Parallel()
 	pauses := []time.Duration{3 * time.Second, time.Second, 12 * time.Second, time.Minute}
 	pauses = pauses[:testenv.Pick(1, 3, 4)]

@@ -13,6 +13,7 @@ import (
 	"flag"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"testing"
 	"time"
@@ -45,6 +46,14 @@ func NeedPrograms(t testing.TB, names ...string) {
 		if _, err := exec.LookPath(name); err != nil {
 			t.Skipf("UNSUPPORTED: %v", err)
 		}
+	}
+}
+
+// NeedSignals skips a test on Windows. It is for tests that freeze a process, or send it another signal.
+func NeedSignals(t testing.TB) {
+	t.Helper()
+	if runtime.GOOS == "windows" {
+		t.Skip("UNSUPPORTED: Windows has no signals that freeze or interrupt a process")
 	}
 }
 
