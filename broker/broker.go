@@ -4,14 +4,12 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"runtime"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"vigil/broker/internal/mem"
@@ -19,6 +17,7 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/stale"
 	"vigil/broker/internal/throttle"
+	"vigil/internal/errno"
 	"vigil/internal/wire"
 )
 
@@ -194,7 +193,7 @@ func listen(host string, port int) (net.Listener, error) {
 	// The broker sends PINGs to clients. TCP keep-alive would only add packets.
 	lc := net.ListenConfig{KeepAlive: -1}
 	l, err := lc.Listen(context.Background(), "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errno.IsInUse(err) {
 		return nil, fmt.Errorf("broker: listen: %w; is another broker running? choose another port, or %d for any free one", err, RandomPort)
 	}
 	if err != nil {

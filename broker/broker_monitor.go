@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-	"syscall"
+
+	"vigil/internal/errno"
 )
 
 // monitorListener returns the listener for monitoring, or nil if cfg has no port for it.
@@ -16,7 +17,7 @@ func monitorListener(cfg Config) (net.Listener, error) {
 	}
 	port := max(cfg.MonitorPort, 0) // RandomPort is -1, but the system expects 0 for any free port
 	l, err := net.Listen("tcp", net.JoinHostPort(cfg.MonitorHost, strconv.Itoa(port)))
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errno.IsInUse(err) {
 		return nil, fmt.Errorf("broker: listen for monitoring: %w; choose another port, or %d for any free one", err, RandomPort)
 	}
 	if err != nil {

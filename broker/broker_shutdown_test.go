@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/internal/errno"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
@@ -134,7 +135,7 @@ func TestStartErrors(t *testing.T) {
 			t.Errorf("got  %v\nwant %s", err, c.want)
 		}
 	}
-	if _, err := Start(Config{Port: port}); !errors.Is(err, syscall.EADDRINUSE) {
+	if _, err := Start(Config{Port: port}); !errno.IsInUse(err) {
 		t.Errorf("%v is not EADDRINUSE", err)
 	}
 }

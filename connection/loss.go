@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/client/sockerr"
+	"vigil/internal/errno"
 	"vigil/internal/humantime"
 	"vigil/internal/units"
 )
@@ -101,9 +101,9 @@ func CauseOfError(err error) Cause {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return CauseClosed
-	case sockerr.IsReset(err):
+	case errno.IsReset(err):
 		return CauseReset
-	case sockerr.IsRefused(err):
+	case errno.IsRefused(err):
 		return CauseRefused
 	case isAlert(err):
 		return CauseTLS

@@ -7,11 +7,11 @@ import (
 	"net"
 	"os"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/errno"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
@@ -136,8 +136,8 @@ func (c *rawClient) wantOnlyPings() {
 	}
 }
 
-// wantEnd checks that the connection ends with that error, after nothing but PINGs.
-func (c *rawClient) wantEnd(want error) {
+// wantEnd checks that the connection ends with the wanted error, after nothing but PINGs.
+func (c *rawClient) wantEnd(want string, isWanted func(error) bool) {
 	c.t.Helper()
 	c.Conn.SetReadDeadline(time.Now().Add(testTimeout))
 	for {
@@ -145,15 +145,19 @@ func (c *rawClient) wantEnd(want error) {
 		if err == nil && line == "PING\r\n" {
 			continue
 		}
-		if line != "" || !errors.Is(err, want) {
+		if line != "" || !isWanted(err) {
 			c.t.Fatalf("read %q, %v; want %v", line, err, want)
 		}
 		return
 	}
 }
 
-func (c *rawClient) wantFIN()   { c.t.Helper(); c.wantEnd(io.EOF) }
-func (c *rawClient) wantReset() { c.t.Helper(); c.wantEnd(syscall.ECONNRESET) }
+func (c *rawClient) wantFIN() {
+	c.t.Helper()
+	c.wantEnd("a FIN", func(err error) bool { return errors.Is(err, io.EOF) })
+}
+
+func (c *rawClient) wantReset() { c.t.Helper(); c.wantEnd("a reset", errno.IsReset) }
 
 // wantMessage publishes a message and reads it.
 func (c *rawClient) wantMessage(b *brokertest.Broker, data string) {
@@ -168,7 +172,7 @@ func message(data string) string { return fmt.Sprintf("MSG orders.1 1 %d\r\n%s\r
 func wantRefused(t *testing.T, b *brokertest.Broker) {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address(b), testTimeout)
-	if !errors.Is(err, syscall.ECONNREFUSED) {
+	if !errno.IsRefused(err) {
 		if err == nil {
 			conn.Close()
 		}

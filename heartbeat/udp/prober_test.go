@@ -151,9 +151,6 @@ func TestProberEnds(t *testing.T) {
 // If the peer's host reports by ICMP that the port is closed, a probe is sent at once. The peer is
 // not dead any sooner.
 func TestProberHint(t *testing.T) {
-	if !isTemporaryErrno(refusedError) {
-		t.Skip("this system has another error for it")
-	}
 	virtualtime.Test(t, func(t *testing.T) {
 		conn, end := peer(t, func(int, nonce) [][]byte { return nil })
 		defer end()
@@ -180,9 +177,7 @@ type refusingConn struct {
 func (r *refusingConn) Read(b []byte) (int, error) {
 	if wait := time.Until(r.at); wait > 0 {
 		time.Sleep(wait)
-		return 0, &net.OpError{Op: "read", Net: "udp", Err: os.NewSyscallError("read", refusedError)}
+		return 0, &net.OpError{Op: "read", Net: "udp", Err: os.NewSyscallError("read", syscall.ECONNREFUSED)}
 	}
 	return r.Conn.Read(b)
 }
-
-var refusedError error = syscall.ECONNREFUSED

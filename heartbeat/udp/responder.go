@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/errno"
 )
 
 // Responder answers the probes of a [Prober]. Its zero value has the defaults. One Responder
@@ -111,5 +112,5 @@ func interruptReads(ctx context.Context, conn reader) (restore func()) {
 // errors are ICMP messages about datagrams that were sent before. On some systems, a received
 // datagram that is too long also causes an error.
 func isTemporary(err error) bool {
-	return !errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded) && isTemporaryErrno(err)
+	return !errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded) && errno.IsTemporaryUDP(err)
 }

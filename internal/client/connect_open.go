@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/client/sockerr"
+	"vigil/internal/errno"
 )
 
 const (
@@ -69,4 +69,4 @@ func (d *dialer) open(ctx context.Context, address string, sockets *dialSockets)
 
 // unreachable reports whether err means that our kernel or a router cannot reach the host at the moment. The host
 // itself has not answered.
-func unreachable(err error) bool { return sockerr.IsUnreachable(err) }
+func unreachable(err error) bool { return errno.IsUnreachable(err) }

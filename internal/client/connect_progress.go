@@ -9,7 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/sockerr"
+	"vigil/internal/errno"
 )
 
 // expectProgress closes c when ctx ends, or after timeout without progress: no data arrives, and the server's kernel
@@ -96,5 +96,5 @@ func keepAlive(nc net.Conn) (end func()) {
 
 // isBroken reports whether err only means that the connection has ended, without a reason.
 func isBroken(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || sockerr.IsReset(err)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errno.IsReset(err)
 }

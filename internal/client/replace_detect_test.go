@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/errno"
 	"vigil/internal/humantime"
 	"vigil/internal/testsupport/testenv"
 )
@@ -180,7 +180,7 @@ func TestResetIsDetectedAtOnce(t *testing.T) {
 		c.nc.(interface{ SetLinger(int) error }).SetLinger(0)
 		c.nc.Close()
 		lost := r.last(connection.EventLost)
-		if lost.Loss.Cause != connection.CauseReset || !errors.Is(lost.Loss, syscall.ECONNRESET) || !lost.At.Equal(at) {
+		if lost.Loss.Cause != connection.CauseReset || !errno.IsReset(lost.Loss) || !lost.At.Equal(at) {
 			t.Errorf("lost %v after %v", lost.Loss, lost.At.Sub(at))
 		}
 		time.Sleep(10 * time.Second)

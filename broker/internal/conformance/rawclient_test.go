@@ -9,9 +9,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
+	"vigil/internal/errno"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
 
@@ -121,7 +121,7 @@ func (c *rawClient) expectEnd(at string) {
 	c.t.Helper()
 	got, err := c.line()
 	// If the broker closes a connection with unread input, the kernel resets it.
-	if got != "" || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+	if got != "" || !errors.Is(err, io.EOF) && !errno.IsReset(err) {
 		c.t.Fatalf("%s: got %.300q (error %v), want the end of the stream", at, got, err)
 	}
 	c.ended = true

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"syscall"
 	"time"
 
 	"vigil/broker/internal/throttle"
+	"vigil/internal/errno"
 )
 
 // wastedHandshake reports whether the CPU time for a handshake that ended with err counts as
@@ -19,7 +19,7 @@ func wastedHandshake(err error) bool { return err != nil && !IsDisconnect(err) }
 
 // IsDisconnect reports whether err means that the connection was closed.
 func IsDisconnect(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed)
+	return errors.Is(err, io.EOF) || errno.IsReset(err) || errors.Is(err, net.ErrClosed)
 }
 
 // tlsHandshake is the first byte that a TLS client sends. No NATS operation begins with

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/client/sockerr"
+	"vigil/internal/errno"
 )
 
 // Activity has what the reader and the writer of a connection report to its Watcher. The Watcher needs no lock.
@@ -53,7 +53,7 @@ func (h *handOver) read(nc net.Conn, b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	n, err := nc.Read(b)
-	if err != nil && sockerr.IsReset(err) {
+	if err != nil && errno.IsReset(err) {
 		h.wasReset = true
 	}
 	return n, h.errorFor(err)

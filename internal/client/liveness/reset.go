@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/client/sockerr"
+	"vigil/internal/errno"
 )
 
 const (
@@ -64,11 +64,11 @@ func repeatReset(ctx context.Context, local, remote net.Addr) {
 // route or the local address may come back.
 func dialFrom(ctx context.Context, local, remote net.Addr) (hasAnswered bool) {
 	nc, err := (&net.Dialer{LocalAddr: local}).DialContext(ctx, "tcp", remote.String())
-	if sockerr.IsInUse(err) {
+	if errno.IsInUse(err) {
 		nc, err = dialFromSharedPort(ctx, local, remote)
 	}
 	if err == nil {
 		nc.Close()
 	}
-	return err == nil || sockerr.IsRefused(err) || sockerr.IsReset(err)
+	return err == nil || errno.IsRefused(err) || errno.IsReset(err)
 }

@@ -7,9 +7,9 @@ import (
 	"io"
 	"net"
 	"sync"
-	"syscall"
 	"testing"
 
+	"vigil/internal/errno"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -100,16 +100,16 @@ func TestProxyPassesResetsOn(t *testing.T) {
 	p := newProxy(t, b)
 	client, host := b.pair(t, p)
 	reset(host)
-	if err := expectEnd(t, client); !errors.Is(err, syscall.ECONNRESET) {
+	if err := expectEnd(t, client); !errno.IsReset(err) {
 		t.Errorf("the host's RST arrived as %v", err)
 	}
 	client, host = b.pair(t, p)
 	reset(client)
-	if err := expectEnd(t, host); !errors.Is(err, syscall.ECONNRESET) {
+	if err := expectEnd(t, host); !errno.IsReset(err) {
 		t.Errorf("the client's RST arrived as %v", err)
 	}
 	b.ln.Close()
-	if err := dialAndEnd(t, p.Addr()); !errors.Is(err, syscall.ECONNRESET) {
+	if err := dialAndEnd(t, p.Addr()); !errno.IsReset(err) {
 		t.Errorf("a refusal arrived as %v", err)
 	}
 }
@@ -156,7 +156,7 @@ func TestProxyVanishesAndRestores(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := expectEnd(t, late); !errors.Is(err, syscall.ECONNRESET) {
+	if err := expectEnd(t, late); !errno.IsReset(err) {
 		t.Errorf("a connection from between Vanish and Restore ended with %v", err)
 	}
 	send(t, old, "never answered")
@@ -270,7 +270,7 @@ func TestProxyIsBounded(t *testing.T) {
 	p.clients = maxProxyClients - 1 // as if there were that many connections
 	p.mu.Unlock()
 	last := dial(t, p.Addr())
-	if err := dialAndEnd(t, p.Addr()); !errors.Is(err, syscall.ECONNRESET) {
+	if err := dialAndEnd(t, p.Addr()); !errno.IsReset(err) {
 		t.Errorf("one too many ended with %v", err)
 	}
 	if n := p.Refused(); n != 1 {

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"syscall"
 	"time"
+
+	"vigil/internal/errno"
 )
 
 // maxClients is the maximum number of connected clients.
@@ -65,7 +66,7 @@ func (s Server) Serve(ctx context.Context, l net.Listener) error {
 				conn.Close()
 			}
 			return ctx.Err()
-		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.ECONNABORTED):
+		case errno.IsTemporaryAccept(err):
 			time.Sleep(acceptPause) // until a client has disconnected
 			continue
 		case err != nil:

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
+	"vigil/internal/errno"
 	"vigil/internal/units"
 )
 
@@ -120,7 +120,7 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errTimeout
 		}
-		if errors.Is(err, syscall.ECONNREFUSED) {
+		if errno.IsRefused(err) {
 			err = errors.New("connection refused; does the server run, with monitoring turned on (-m 8222)?")
 		}
 		if strings.Contains(err.Error(), "malformed HTTP") {

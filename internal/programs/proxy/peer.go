@@ -12,7 +12,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/sockerr"
+	"vigil/internal/errno"
 )
 
 // peer is a connection to a client or to a server.
@@ -194,7 +194,7 @@ func (p *peer) evidence() evidence {
 func (p *peer) wasReset(readErr error) bool {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
-	return sockerr.IsReset(readErr) || sockerr.IsReset(p.writeErr)
+	return errno.IsReset(readErr) || errno.IsReset(p.writeErr)
 }
 
 // unconfirmed returns the number of messages that the peer may not have read.

@@ -9,13 +9,13 @@ import (
 	"net"
 	"os"
 	"sync"
-	"syscall"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
 	"vigil/broker"
 	"vigil/cmd/vigil/internal/control"
+	"vigil/internal/errno"
 	"vigil/internal/programs/cli"
 	"vigil/internal/testsupport/testbroker/embedded"
 	"vigil/internal/testsupport/testbroker/faultproxy"
@@ -175,7 +175,7 @@ func explainStartError(err error) error {
 	if wrong, ok := errors.AsType[*broker.ConfigError](err); ok {
 		return asUsageError(wrong)
 	}
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errno.IsInUse(err) {
 		return fmt.Errorf("test-broker: %w; is another broker running? stop it, or choose another port with --port", err)
 	}
 	return err

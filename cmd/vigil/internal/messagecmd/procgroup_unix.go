@@ -3,10 +3,11 @@
 package messagecmd
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"syscall"
+
+	"vigil/internal/errno"
 )
 
 // ownProcessGroup starts cmd in its own process group. Ctrl-C at a terminal sends SIGINT to all
@@ -16,7 +17,7 @@ func ownProcessGroup(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error {
 		err := syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		if errors.Is(err, syscall.ESRCH) {
+		if errno.IsNoProcess(err) {
 			return os.ErrProcessDone
 		}
 		return err

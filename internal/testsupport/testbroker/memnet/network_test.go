@@ -9,12 +9,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/errno"
 )
 
 func TestListen(t *testing.T) {
 	bubble(t, func(t *testing.T, n *Network) {
 		l := listen(t, n)
-		if _, err := n.Listen(broker); !errors.Is(err, syscall.EADDRINUSE) {
+		if _, err := n.Listen(broker); !errno.IsInUse(err) {
 			t.Errorf("Listen at an address in use: %v", err)
 		}
 		l.Close()
@@ -40,7 +42,7 @@ func TestDialFails(t *testing.T) {
 			network, address string
 			want             func(error) bool
 		}{
-			{"tcp", broker, func(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }},
+			{"tcp", broker, errno.IsRefused},
 			{"udp", broker, func(err error) bool { return errors.As(err, &unknown) }},
 			{"tcp", "broker", func(err error) bool { var e *net.AddrError; return errors.As(err, &e) }},
 		} {
@@ -145,7 +147,7 @@ func TestListenerClose(t *testing.T) {
 		wantReadError(t, waiting, syscall.ECONNRESET)
 		write(t, server, "still here")
 		wantRead(t, accepted, "still here")
-		if _, err := n.DialContext(t.Context(), "tcp", broker); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := n.DialContext(t.Context(), "tcp", broker); !errno.IsRefused(err) {
 			t.Errorf("dial after Close: %v", err)
 		}
 

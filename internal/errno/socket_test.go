@@ -1,4 +1,4 @@
-package sockerr
+package errno
 
 import (
 	"errors"

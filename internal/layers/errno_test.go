@@ -1,0 +1,51 @@
+//go:build slow
+
+package layers
+
+import (
+	"go/build"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// errnoComparison finds an error number in errors.Is or another function whose name begins with "is", in a list of
+// errors, or after ==, != or case.
+var errnoComparison = regexp.MustCompile(`(\b[Ii]s\w*\(.*|\[\](error|syscall\.Errno)\{.*|[=!]= |case )(syscall|unix|windows)\.(WSA)?E[A-Z_]{2,}\b`)
+
+// Such a comparison compiles for Windows, and is never true there.
+func TestErrorNumbersAreComparedInOnePlace(t *testing.T) {
+	for path := range list(t, "-tags=slow", "./...") {
+		if path == "vigil/internal/errno" {
+			continue
+		}
+		files, err := filepath.Glob(filepath.Join(root, strings.TrimPrefix(path+"/", "vigil/"), "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			source, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if comparison := errnoComparison.Find(source); comparison != nil && isBuiltOutsideLinux(t, file) {
+				t.Errorf("%s has %q: use package internal/errno", file, comparison)
+			}
+		}
+	}
+}
+
+func isBuiltOutsideLinux(t *testing.T, file string) bool {
+	t.Helper()
+	return slices.ContainsFunc([]string{"darwin", "windows"}, func(system string) bool {
+		target := build.Context{GOOS: system, GOARCH: "amd64", BuildTags: []string{"slow"}}
+		isBuilt, err := target.MatchFile(filepath.Split(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return isBuilt
+	})
+}
