@@ -41,7 +41,8 @@ type LeafPort struct {
 	DetectionTime time.Duration
 	// PausedWait is how long the broker keeps the connection to a stale leaf node whose kernel acknowledges data. 0 is
 	// 5 s. With a negative value, the broker does not wait. Set that behind a TCP proxy that the broker cannot detect,
-	// where a dead leaf node looks paused. A positive value also applies behind a detected proxy.
+	// where a dead leaf node looks paused. A positive value also applies behind a detected proxy. Without Linux's
+	// TCP_INFO, only a positive value applies, and to a dead leaf node, too.
 	PausedWait time.Duration
 }
 

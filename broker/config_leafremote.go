@@ -43,7 +43,7 @@ type LeafRemote struct {
 	// without data in an attempt to connect. 0 is 2 s.
 	DetectionTime time.Duration
 	// PausedWait is how long the broker keeps the connection to a paused hub while another server answers. A hub is
-	// paused if it is stale, but its kernel acknowledges data. It is also how long the broker keeps the connection to a
+	// paused if it is stale, but its kernel still answers. It is also how long the broker keeps the connection to a
 	// lost nats-server while no server answers, because the network may only be cut. 0 is 5 s. With a negative value, the
 	// broker does not wait. Set that behind a TCP proxy that the broker cannot detect, where a dead hub looks paused.
 	// A positive value also applies behind a detected proxy or one address, and above 30 s to the only hub.

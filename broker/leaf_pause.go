@@ -20,15 +20,30 @@ const (
 	pauseStep, pausePingInterval = 20 * time.Millisecond, 300 * time.Millisecond
 )
 
+// startHubDials returns nil if no dials are needed or possible: a leaf node has no port for its hub. Call stop in any case.
+func (lc *leafConn) startHubDials() (dials *stale.HubDials, stop func()) {
+	if lc.isLeafNode || lc.pausedWait < 0 || lc.TCP().Known {
+		return nil, func() {}
+	}
+	dials = stale.NewHubDials(lc.raw, lc.raw.lastReadTime, lc.detectionTime, lc.pausedWait > 0)
+	ctx, cancel := context.WithCancel(lc.leaves.lifetime)
+	var running sync.WaitGroup
+	running.Go(func() { dials.Run(ctx) }) // stop ends it, and waits for it
+	return dials, func() {
+		cancel()
+		running.Wait()
+	}
+}
+
 // awaitStalePeer is called when the peer is stale. It waits if the connection may work again, and reports whether data
 // has arrived after silentSince. It returns false when ended is closed.
-func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{}) (resumed bool) {
+func (lc *leafConn) awaitStalePeer(silentSince time.Time, dials *stale.HubDials, ended <-chan struct{}) (resumed bool) {
 	paused := lc.raw.path.get().PausedWait(lc.pausedWait)
 	wait := stale.PeerWait{
 		Replacement: failover.Replacement{
 			Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince,
 			MaxPause: cmp.Or(lc.pausedWait, failover.DefaultPausedWait), IsPauseSet: paused.IsSet,
-			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
+			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime/2) || dials.LooksPaused(silentSince),
 		},
 		Began: time.Now(), DetectionTime: lc.detectionTime,
 	}
@@ -37,13 +52,16 @@ func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{})
 		return false
 	case wait.Acknowledged:
 		lc.leaves.log.Warn("a leaf connection is silent, but the other machine acknowledges data: waiting for the paused server", lc.logAttrs()...)
-		resumed = lc.awaitData(&wait, ended)
+		resumed = lc.awaitData(&wait, dials, ended)
 		if resumed {
 			lc.leaves.log.Warn("the paused server of a leaf connection answers again", lc.logAttrs()...)
 		}
+	case lc.isLeafNode && paused.IsSet && !lc.TCP().Known:
+		lc.leaves.log.Warn("a leaf node is silent, and this system does not show whether it is paused: waiting for paused_wait", lc.logAttrs()...)
+		resumed = lc.awaitData(&wait, dials, ended)
 	case lc.mayOutlastCut():
 		lc.reportCutOff()
-		resumed = lc.awaitData(&wait, ended)
+		resumed = lc.awaitData(&wait, dials, ended)
 		if resumed {
 			lc.reportConnected()
 		}
@@ -61,16 +79,16 @@ func (lc *leafConn) mayOutlastCut() bool {
 }
 
 // awaitData reports whether data arrives before the wait is over. Meanwhile, a leaf node searches for a hub.
-func (lc *leafConn) awaitData(wait *stale.PeerWait, ended <-chan struct{}) bool {
+func (lc *leafConn) awaitData(wait *stale.PeerWait, dials *stale.HubDials, ended <-chan struct{}) bool {
 	ctx, cancel := context.WithCancel(lc.leaves.lifetime)
 	var search sync.WaitGroup
 	defer search.Wait()
 	defer cancel()
 	found := make(chan *leafHandshake)
-	if lc.isLeafNode {
-		wait.Answered = wait.Began // a hub has nothing to search for, so the time begins at once
-	} else {
+	if !lc.isLeafNode {
 		search.Go(func() { lc.leaf.findHub(ctx, lc.addr, lc.raw.RemoteAddr().String(), found) }) // ends, and is waited for, when this function returns
+	} else if wait.Acknowledged {
+		wait.Answered = wait.Began // a hub has nothing to search for, so the time begins at once
 	}
 
 	steps, pings := time.NewTicker(pauseStep), time.NewTicker(pausePingInterval)
@@ -93,6 +111,7 @@ func (lc *leafConn) awaitData(wait *stale.PeerWait, ended <-chan struct{}) bool 
 		if unread > 0 || lc.raw.lastReadTime().After(wait.SilentSince) {
 			return true
 		}
+		wait.Dial = dials.Result(wait.SilentSince)
 		isOver := wait.Step(time.Now(), lc.TCP())
 		if isOver {
 			lc.next, next = next, nextHub{}

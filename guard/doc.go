@@ -75,8 +75,8 @@
 // The guard leaves a paused server with a half-close. If that server continues within 2 minutes,
 // and before Conn.Close, it still reads what was sent to it. Those messages arrive late, after
 // newer ones. Every other silent server gets a reset, and the messages in the socket are discarded.
-// Without Linux's TCP_INFO, that includes a paused one. A connection of your dialer needs the methods
-// CloseWrite and SetLinger, or NetConn. Otherwise it can only be closed.
+// A connection of your dialer needs the methods CloseWrite and SetLinger, or NetConn. Otherwise it
+// can only be closed.
 //
 // # Blocked writes
 //
@@ -132,7 +132,7 @@
 // drops its last buffer if that write times out.
 //
 // Conn.ForceReconnect half-closes in the same way. It waits at most 2 s, and only 200 ms without
-// progress. Only Linux shows progress and pauses.
+// progress. Only Linux shows progress.
 //
 // Without TLS or a WebSocket, the connection of your dialer needs the method CloseWrite or NetConn.
 // Otherwise the server cannot confirm the end, and Closed counts all messages after the last PONG.

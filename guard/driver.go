@@ -109,6 +109,8 @@ func (d *driver) addOwnFactsLocked(f *lines.Facts, now time.Time) {
 	}
 	f.Lines[merge.Own].Server.Address = addressOf(c)
 	f.TCP = c.TCP()
+	f.NeedsDials = liveness.NeedsDials(c.Conn, c.Activity)
+	f.AcceptedAt = c.Activity.Dials.AcceptedAt()
 	f.PausedWait = c.Path().PausedWait(g.cfg.PausedWait)
 	f.IsRecovering = liveness.IsRecovering(c.Activity, loss, f.TCP, now)
 	f.RecheckWait = g.recheckOfLocked(c).wait
@@ -141,11 +143,13 @@ func (d *driver) doLocked(a lines.Action) {
 	case lines.Leave:
 		go g.leave(d.own, a.Loss) // Owned by the transport. Ends with it.
 	case lines.KeepAlive:
-		liveness.KeepAlive(d.own.Conn, a.Loss)
+		liveness.KeepAlive(d.own.Conn, d.own.Activity, a.Loss)
+	case lines.SetDialResult:
+		d.own.Activity.Dials.SetResult(a.Dial)
 	case lines.CloseOwn:
 		go d.own.End(a.Loss) // Owned by the transport. Ends with it.
 	case lines.Recheck:
-		go g.recheckOfLocked(d.own).run(a) // Owned by the driver. Ends at a.At.
+		go g.recheckOfLocked(d.own).run(a) // Owned by the driver. Ends at a.At at the latest.
 	case lines.CloseSpare:
 		if a.HasFailed {
 			d.failedAddress = d.spare.Transport.Address()

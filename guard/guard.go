@@ -28,7 +28,7 @@ type Config struct {
 	Heartbeat heartbeat.Method
 
 	// PausedWait is how long the guard waits for a paused server: the process does not answer, but
-	// the connection is still acknowledged. The guard detects that only on Linux. A reset ends the
+	// its kernel does. The guard cannot detect that if your dialer hides the socket. A reset ends the
 	// wait. With a negative value, the guard changes servers as soon as another one answers.
 	//
 	// With 0, it waits 5 s, but only if a server answers at another address, and there is no

@@ -15,3 +15,8 @@ func init() { testenv.InitLikeGVisor(fault.LikeGVisor) }
 func TestLikeGVisor(t *testing.T) {
 	testenv.RunLikeGVisor(t, "TestServerVanishesWhilePublishing", "TestServerVanishesAfterReconnect", "TestSlowUpload")
 }
+
+func TestPauseLikeGVisor(t *testing.T) {
+	testenv.RunLikeGVisor(t, "TestPausedServerOfCluster", "TestPausedServerReadsLater",
+		"TestCloseSendsHeldMessages", "TestSetPausedWaitKeepsTheOnlyServer", "TestResetEndsPausedWait")
+}

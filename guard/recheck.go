@@ -8,13 +8,16 @@ import (
 
 	"vigil/guard/internal/transport"
 	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
+	"vigil/internal/failover"
 )
 
 // recheck is an attempt to reach the server of a stale transport once more, before the guard leaves
 // it.
 type recheck struct {
 	guard      *guard
+	oldDone    <-chan struct{} // closed when the stale transport has ended
 	target     search.Target
 	dial       dialFunc
 	needsLogin bool          // the INFO comes after a handshake that only nats.go can do
@@ -29,6 +32,7 @@ func (g *guard) recheckOfLocked(c *transport.Conn) recheck {
 	}
 	r := recheck{
 		guard:      g,
+		oldDone:    c.Done(),
 		target:     search.Target{URL: u, Address: addressOf(c.Conn)},
 		dial:       g.dialForSearch,
 		needsLogin: g.clientSpeaksFirst(u),
@@ -36,9 +40,14 @@ func (g *guard) recheckOfLocked(c *transport.Conn) recheck {
 	if g.hooks.dialer != nil {
 		r.dial = dialDirectly(c.Conn, r.needsLogin)
 	}
+	if r.dial == nil && liveness.NeedsDials(c.Conn, c.Activity) { // TCP's handshake shows a pause
+		r.needsLogin = false
+		r.dial = dialDirectly(c.Conn, r.needsLogin)
+	}
 	if r.dial == nil {
 		return recheck{}
 	}
+	r.dial = recordingFor(c, r.dial)
 	rtt := c.IdleRTT()
 	if r.needsLogin {
 		rtt *= 2 // a login has twice the round trips of an INFO
@@ -62,16 +71,34 @@ func dialDirectly(old net.Conn, needsLogin bool) dialFunc {
 	if needsLogin && !isBare {
 		return nil
 	}
-	// Bind to the old local address. If the program's dialer has a network of its own, the bind
-	// fails, and no packet is sent.
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: local.IP, Zone: local.Zone}}
-	return d.DialContext
+	return func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return failover.DialPeer(ctx, old)
+	}
+}
+
+// recordingFor returns a dialFunc that records when the host of old accepts a connection.
+func recordingFor(old *transport.Conn, dial dialFunc) dialFunc {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		nc, err := dial(ctx, network, address)
+		if err == nil {
+			old.Activity.Dials.Record(old.Conn, nc)
+		}
+		return nc, err
+	}
 }
 
 // run carries out lines.Recheck.
 func (r recheck) run(a lines.Action) {
 	ctx, cancel := context.WithDeadline(context.Background(), a.At)
 	defer cancel()
+	// Owned by this call. Ends with ctx.
+	go func() {
+		select {
+		case <-r.oldDone:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	again, err := r.connect(ctx)
 	if err != nil {
 		return

@@ -97,7 +97,7 @@ func (s *loginSearch) try(ctx context.Context, t search.Attempt) (*candidate, *s
 func (s *loginSearch) logIn(ctx context.Context, t search.Attempt) (*candidate, *search.Failure) {
 	trial := &trialLogin{
 		guard:    s.guard,
-		dial:     s.guard.dialForSearch,
+		dial:     recordingFor(s.old, s.guard.dialForSearch),
 		target:   t,
 		rtt:      s.old.IdleRTT(),
 		onAnswer: s.RecordAnswer,

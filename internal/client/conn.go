@@ -218,6 +218,7 @@ func (c *conn) exit(loss *connection.Loss) takeback.Exit {
 	return takeback.Exit{
 		Loss:      cmp.Or(c.stale.Load(), loss),
 		TCP:       c.TCP(),
+		Dial:      c.Dials.Result(),
 		HasNext:   c.out.isOwn.Load() && c.core.ctx.Err() == nil,
 		HasBuffer: c.core.cfg.AwayBuffer != 0,
 	}

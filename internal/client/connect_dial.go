@@ -64,6 +64,7 @@ func (d *dialer) lookUp(ctx context.Context, s server) (addresses []string, ende
 type attempt struct {
 	server
 	search search.Attempt
+	old    *conn // the connection to replace, or nil
 }
 
 // result is a connection, or the reason why the attempt failed.
@@ -215,6 +216,9 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string, so
 		return d.failedResult(dialCtx, a, err, outcome, "the address does not answer", limit)
 	}
 	connected := time.Now()
+	if a.old != nil {
+		a.old.Dials.Record(a.old.nc, nc)
+	}
 	c := newConn(d.core, nc, a.server)
 	c.login.address = address
 	a.search.Connected()

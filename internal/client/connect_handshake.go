@@ -49,13 +49,14 @@ func (d *dialer) noInfoStage() string {
 	return "connected, but no INFO came"
 }
 
-// identify returns the ID of the server at an address, or "" if no INFO arrives before ctx ends. It does not log in.
-func (d *dialer) identify(ctx context.Context, s server, address string) string {
-	nc, err := d.connect(ctx, address, new(dialSockets))
+// identify returns the ID of the server at the address of old, or "" if no INFO arrives before ctx ends. It does not log in.
+func (d *dialer) identify(ctx context.Context, old *conn) string {
+	nc, err := d.connect(ctx, old.login.address, new(dialSockets))
 	if err != nil {
 		return ""
 	}
-	c := newConn(d.core, nc, s)
+	old.Dials.Record(old.nc, nc)
+	c := newConn(d.core, nc, old.server)
 	defer c.dismiss()
 	defer context.AfterFunc(ctx, c.dismiss)()
 	if d.cfg.TLSFirst && c.login.tls == nil {

@@ -127,7 +127,7 @@ func (s *serverSearch) try(ctx context.Context, a search.Attempt) (*conn, *searc
 			connected()
 		}
 	}
-	r := d.dial(ctx, &attempt{server: e.server, search: a})
+	r := d.dial(ctx, &attempt{server: e.server, search: a, old: s.old})
 	switch {
 	case r.conn == nil:
 		if ctx.Err() != nil {

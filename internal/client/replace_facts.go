@@ -45,6 +45,8 @@ func (v *supervisor) facts(now time.Time) lines.Facts {
 	}
 	if loss := v.staleLoss; loss != nil {
 		f.TCP = own.TCP()
+		f.NeedsDials = liveness.NeedsDials(own.nc, own.Activity)
+		f.AcceptedAt = own.Dials.AcceptedAt()
 		waitsForReader := liveness.IsReadable(own.nc) && loss.Cause != connection.CauseUnheard // the reader never waits for a write
 		f.IsRecovering = waitsForReader || liveness.IsRecovering(own.Activity, loss, f.TCP, now)
 	}

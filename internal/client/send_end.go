@@ -81,19 +81,28 @@ func (tx *sender) confirmOwn(ctx context.Context) {
 func (tx *sender) AwaitPaused(ctx context.Context, began time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, began.Add(liveness.MaxCloseWait))
 	defer cancel()
-	for ctx.Err() == nil && tx.dependsOnPaused() {
+	for ctx.Err() == nil {
+		c, state := tx.describeOwn()
+		if c == nil {
+			return
+		}
+		state.Dial = liveness.DialForClose(c.nc, c.Activity, state)
+		if !state.LooksPaused(time.Now()) {
+			return
+		}
 		_ = tx.Barrier(ctx) // fails when the connection becomes stale; Close reports the messages that are left
 	}
 }
 
-func (tx *sender) dependsOnPaused() bool {
+// describeOwn returns nil unless the own line has unconfirmed messages.
+func (tx *sender) describeOwn() (*conn, liveness.Closing) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	c := tx.own
 	if c == nil || tx.closing || c.tracker.unconfirmed().Messages == 0 {
-		return false
+		return nil, liveness.Closing{}
 	}
-	return c.describeClosing().LooksPaused(time.Now())
+	return c, c.describeClosing()
 }
 
 // unfinished returns the messages that are queued, or wait for a confirmation on an open connection. mu is held.

@@ -174,7 +174,9 @@ func (v *supervisor) do(a lines.Action) {
 	case lines.Recheck:
 		v.recheck(a)
 	case lines.KeepAlive:
-		liveness.KeepAlive(v.own.nc, a.Loss)
+		liveness.KeepAlive(v.own.nc, v.own.Activity, a.Loss)
+	case lines.SetDialResult:
+		v.own.Dials.SetResult(a.Dial)
 	case lines.CloseOwn:
 		v.own.abandon(a.Loss)
 	case lines.CloseSpare:
@@ -253,7 +255,7 @@ func (v *supervisor) recheck(a lines.Action) {
 		ctx, cancel := context.WithDeadline(ctx, a.At)
 		defer cancel()
 		e := lines.Event{Kind: lines.Rechecked, Loss: a.Loss}
-		e.Server.ID = v.client.dialer.identify(ctx, own.server, own.login.address)
+		e.Server.ID = v.client.dialer.identify(ctx, own)
 		select {
 		case v.rechecked <- e:
 		case <-ctx.Done():

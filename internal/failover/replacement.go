@@ -36,7 +36,8 @@ type Replacement struct {
 	MaxPause    time.Duration // how long to wait for a paused server while another one answers
 	IsPauseSet  bool          // as PausedWait.IsSet: MaxPause also applies if both servers have one address
 
-	Acknowledged bool // the old server's kernel has acknowledged data during the silence
+	Acknowledged bool       // the old server's kernel has acknowledged data, or accepted a connection, during the silence
+	Dial         DialResult // the present evidence, for a connection without TCP_INFO
 
 	begun        bool
 	resentBefore int       // TCP.Resent at the first call of Due
@@ -89,7 +90,10 @@ func (r *Replacement) isForgotten(now time.Time, tcp TCP) bool {
 	return now.Sub(r.unackedSince) >= max(ackWait, 2*tcp.RTT)
 }
 
-// isPaused reports whether only the old server's process is stopped: its kernel still acknowledges data.
+// isPaused reports whether only the old server's process is stopped: its kernel still answers.
 func (r *Replacement) isPaused(tcp TCP) bool {
-	return r.Acknowledged && tcp.Known && (tcp.Unacked == 0 || tcp.Backoff < GoneAfter)
+	if !tcp.Known {
+		return r.Acknowledged && r.Dial == Accepted
+	}
+	return r.Acknowledged && (tcp.Unacked == 0 || tcp.Backoff < GoneAfter)
 }

@@ -159,6 +159,23 @@ func TestLeafBrokersDetectProxy(t *testing.T) {
 	}
 }
 
+func TestHubKeepsLeafNodeForSetWait(t *testing.T) {
+	t.Parallel()
+	const wait = time.Second
+	hub, hubLog := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafPort: &broker.LeafPort{
+		Port: broker.RandomPort, DetectionTime: wait / 2, PausedWait: wait, AuthTimeout: patience,
+	}})
+	began := time.Now()
+	proxy := startLeafProxy(t, hub.LeafAddr().String())
+	_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{{URLs: []string{proxy.url}, DetectionTime: patience}}})
+	log.await(t, "connected to the hub", 1)
+	close(proxy.stall)
+	hubLog.await(t, "lost a leaf node", 1)
+	if time.Since(began) < wait {
+		t.Error("the hub has not waited:", hubLog)
+	}
+}
+
 // Slow PONGs after a quick TCP handshake show a proxy. The broker asks for them even while other data arrives.
 func TestLeafDetectsProxyByRoundTrips(t *testing.T) {
 	t.Parallel()

@@ -26,7 +26,8 @@ func (w *PeerWait) Step(now time.Time, tcp failover.TCP) (isOver bool) {
 	case !w.Answered.IsZero():
 		return w.Due(now, tcp) || w.Acknowledged && tcp.IsUnanswered()
 	case w.Acknowledged:
-		return !tcp.Acknowledges(w.DetectionTime/2) || now.Sub(w.SilentSince) >= max(maxLonePause, w.MaxPause)
+		isHostAlive := tcp.Acknowledges(w.DetectionTime/2) || w.Dial == failover.Accepted
+		return !isHostAlive || now.Sub(w.SilentSince) >= max(maxLonePause, w.MaxPause)
 	default: // the hub is probably dead, and requests get "no responders" only after this wait
 		return now.Sub(w.Began) >= w.MaxPause
 	}

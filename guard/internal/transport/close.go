@@ -83,10 +83,14 @@ func (c *Conn) runForClose(f func()) {
 // server's machine seems to be gone.
 func (c *Conn) sendHeldBeforeClose() {
 	timeout := cmp.Or(c.client.cfg.Options.FlusherTimeout, time.Minute)
-	if loss := c.StaleLoss(); loss != nil && !liveness.MayBePaused(loss, loss.TCP) {
+	c.end.isLeftToClose.Store(true)
+	state := liveness.Closing{Stale: c.StaleLoss(), RTT: c.IdleRTT(), TCP: c.TCP()}
+	if c.out.isHolding() && !c.HasEnded() {
+		state.Dial = liveness.DialForClose(c.Conn, c.Activity, state)
+	}
+	if state.Stale != nil && !state.LooksPaused(time.Now()) {
 		timeout = min(timeout, maxHold)
 	}
-	c.end.isLeftToClose.Store(true)
 	limit := time.AfterFunc(timeout, c.endByClose) // the end of the socket ends a blocked write
 	defer limit.Stop()
 	// This is a loop, because a late startHolding can interrupt the write.

@@ -156,6 +156,7 @@ func (c *Conn) exit(loss *connection.Loss, tcp connection.TCPEvidence) takeback.
 	return takeback.Exit{
 		Loss:      loss,
 		TCP:       tcp,
+		Dial:      c.Activity.Dials.Result(),
 		HasNext:   program.mayReconnect() && !program.IsClosed(),
 		HasBuffer: c.client.mayReconnect() && c.client.hasReconnectBuffer(),
 		IsHidden:  !c.IsPlain(),

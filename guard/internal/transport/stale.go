@@ -35,7 +35,7 @@ func (c *Conn) policyFor(loss *connection.Loss) stalePolicy {
 		return passWrites
 	case c.CanResend():
 		return holdWrites
-	case liveness.MayBePaused(loss, loss.TCP):
+	case liveness.MayBePaused(loss, loss.TCP, c.Activity.Dials.Result()):
 		return passWrites
 	}
 	return delayWrites
@@ -106,6 +106,9 @@ func (r *recovery) poll(tcp connection.TCPEvidence) {
 	c.host.OnStillStale()
 	if c.client.IsClosed() { // Close sends the held data
 		return
+	}
+	if r.has(delayWrites) && c.policyFor(r.loss) == passWrites { // a dial has shown a pause
+		r.writes.store(passWrites)
 	}
 	isAllAcked := tcp.Acked > r.loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
 	if r.has(holdWrites) && !r.hasSentPing && isAllAcked {

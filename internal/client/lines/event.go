@@ -66,6 +66,8 @@ type Facts struct {
 	RecheckWait  time.Duration       // how long to wait for a Recheck; 0 if the host cannot make one
 	IsRefused    bool                // servers answer, but no login works
 	IsEnding     bool                // the host would not connect again
+	NeedsDials   bool                // as liveness.NeedsDials
+	AcceptedAt   time.Time           // as liveness.DialLog.AcceptedAt
 
 	// While the host is leaving the own line.
 	Exchanged int64 // grows when a message arrives or is confirmed
@@ -121,9 +123,10 @@ const (
 	// Recheck dials the address of the own line, which is stale with Loss, and reads the INFO,
 	// until the time At. It ends with Rechecked, or with no event.
 	Recheck
-	KeepAlive  // call liveness.KeepAlive for the own line, which is stale with Loss
-	CloseOwn   // close the own line with Loss; ends with Ended
-	CloseSpare // HasFailed is set if its server should be tried late
+	KeepAlive     // call liveness.KeepAlive for the own line, which is stale with Loss
+	SetDialResult // pass Dial to the own line's liveness.DialLog
+	CloseOwn      // close the own line with Loss; ends with Ended
+	CloseSpare    // HasFailed is set if its server should be tried late
 	CloseProbe
 	// Promote makes the spare line the main line of its subscriptions. A host that adopts also
 	// makes it the own line, and answers with Opened or Ended.
@@ -142,6 +145,7 @@ type Action struct {
 	Round     merge.Round
 	Loss      *connection.Loss
 	Outage    liveness.Outage
+	Dial      failover.DialResult
 	IsForced  bool
 	HasFailed bool
 }

@@ -9,6 +9,7 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
+	"vigil/internal/failover"
 	"vigil/internal/moment"
 )
 
@@ -28,7 +29,7 @@ const (
 //	absent     There is an outage, except before the first line. After Ended, the fields still
 //	           describe the old line: replaceOwn needs leaving.hadAll.
 //	open       since is set. The line is stale if there is an outage. Otherwise, replacement,
-//	           recheck and pause are zero. After leaving has begun, Stale closes the line at once.
+//	           recheck, dials and pause are zero. After leaving has begun, Stale closes the line.
 //	closing    The fields stay as they were. Ended begins the outage, if Stale has not.
 //	promoting  The host adopts, and there is an outage. Only lameDuckSince may be set.
 //
@@ -41,6 +42,7 @@ type ownLine struct {
 	// replacement decides when to close a stale line. It is nil until a server has answered.
 	replacement *liveness.Replacement
 	recheck     recheck
+	dials       dials
 	pause       pause
 
 	lameDuckSince time.Time // when its server announced lame duck mode, or zero
@@ -88,6 +90,8 @@ func (m *Machine) recordAlive() {
 	m.own.replacement = nil
 	m.own.recheck = recheck{}
 	m.own.pause = pause{}
+	m.reportDialResult(failover.NoResult)
+	m.own.dials = dials{}
 	m.closeProbe()
 	m.resume(liveness.Outage{
 		Cause:     m.outage.loss.Cause,
@@ -177,8 +181,9 @@ func (m *Machine) endStale() {
 		// Another server will answer soon, and must not wait for the recheck.
 		m.beginRecheckOrWake()
 	}
-	m.updatePause()
 	m.updateReplacement()
+	m.updateDials()
+	m.updatePause()
 	r := m.own.replacement
 	awaitsProbe := !m.cfg.Adopts && m.search.isRunning
 	isSearchOver := awaitsProbe && m.dueOrWake(m.search.since.Add(MaxSearch))
@@ -189,17 +194,17 @@ func (m *Machine) endStale() {
 	if m.facts.IsRecovering || m.facts.IsEnding || awaitsComparison {
 		return
 	}
-	isDue := r != nil && r.Due(m.now, m.facts.TCP)
+	isDue := r != nil && r.Due(m.now, m.facts.TCP, m.own.dials.reported)
 	hasNextServer := m.cfg.Adopts || m.probe.isOpen()
 	isReplaced := isDue && hasNextServer
 	isNeedless := m.spareHasAll() && m.doesSpareAnswer() && !m.own.recheck.isBack()
 	switch {
 	case isSearchOver && !m.facts.IsRefused && !m.own.pause.isAwaited:
-		m.closeOwn(m.outage.loss)
+		m.closeStaleOrWake()
 	case isReplaced, isNeedless:
 		mustWait := m.recheckOrWake()
 		if !mustWait {
-			m.closeOwn(m.outage.loss)
+			m.closeStaleOrWake()
 		}
 	case isDue && !m.search.isRunning: // the server answered too long ago
 		m.stopSearch()
@@ -211,7 +216,10 @@ func (m *Machine) endStale() {
 func (m *Machine) updatePause() {
 	before := m.own.pause
 	server := m.facts.Lines[merge.Own].Server
-	m.own.pause = pauseOf(&m.facts, server, m.outage.loss, m.now.Sub(m.outage.since))
+	m.own.pause = pause{}
+	if liveness.MayBePaused(m.outage.loss, m.facts.TCP, m.own.dials.reported) {
+		m.own.pause = pauseOf(&m.facts, server, m.now.Sub(m.outage.since))
+	}
 	if m.own.pause == (pause{}) {
 		return
 	}

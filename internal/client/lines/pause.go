@@ -5,8 +5,6 @@ package lines
 import (
 	"time"
 
-	"vigil/connection"
-	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
 )
 
@@ -30,10 +28,10 @@ func (m *Machine) Pace() search.Pace {
 	return m.own.pause.pace
 }
 
-// pauseOf returns the decisions for a line that has been stale with loss for some time.
-func pauseOf(f *Facts, own Server, loss *connection.Loss, staleFor time.Duration) pause {
+// pauseOf returns the decisions for a stale line whose server may be paused.
+func pauseOf(f *Facts, own Server, staleFor time.Duration) pause {
 	wait := f.PausedWait
-	if wait.Length == 0 || !liveness.MayBePaused(loss, f.TCP) {
+	if wait.Length == 0 {
 		return pause{}
 	}
 	p := pause{isAwaited: wait.IsSet && staleFor < wait.Length}

@@ -85,7 +85,6 @@ func TestPause(t *testing.T) {
 
 // Behind a load balancer, an attempt can hang although the server has restarted.
 func TestOnlySetWaitStopsOtherAttempts(t *testing.T) {
-	loss := &connection.Loss{Cause: connection.CauseFrozen}
 	for setting, want := range map[time.Duration]search.Pace{
 		-1:          search.NormalPace,
 		0:           search.SlowPace,
@@ -93,7 +92,7 @@ func TestOnlySetWaitStopsOtherAttempts(t *testing.T) {
 		time.Minute: search.OneAtATime,
 	} {
 		f := Facts{PausedWait: liveness.Path{}.PausedWait(setting)}
-		got := pauseOf(&f, Server{}, loss, 2*time.Second).pace
+		got := pauseOf(&f, Server{}, 2*time.Second).pace
 		if got != want {
 			t.Errorf("PausedWait %v: pace %v, want %v", setting, got, want)
 		}

@@ -56,6 +56,9 @@ func (r recheck) isBack() bool { return !r.backAt.IsZero() }
 func (m *Machine) recordRechecked(e Event) {
 	isCurrent := m.isStale() && e.Loss == m.outage.loss
 	isSameProcess := e.Server.ID != "" && e.Server.ID == m.facts.Lines[merge.Own].Server.ID
+	if isCurrent && e.Server.ID != "" {
+		m.own.dials.hasAnswer = true
+	}
 	if isCurrent && isSameProcess {
 		m.own.recheck.backAt = m.now
 		m.own.replacement = nil // the wait for TCP begins now
@@ -74,7 +77,7 @@ func (m *Machine) beginRecheckOrWake() (isEarly bool) {
 		return true
 	}
 	c.deadline = m.now.Add(m.facts.RecheckWait)
-	m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: c.deadline.Add(maxLateAnswer)})
+	m.dialOwnServer(m.facts.RecheckWait + maxLateAnswer)
 	return false
 }
 

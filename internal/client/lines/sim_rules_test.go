@@ -9,6 +9,7 @@ import (
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/failover"
 )
 
 // This file has the rules about lines and events.
@@ -150,7 +151,7 @@ func (h *host) checkExit(loss *connection.Loss) {
 	if !loss.Cause.Stale() {
 		return
 	}
-	isReset := liveness.IsCutOff(loss, c.tcp())
+	isReset := liveness.IsCutOff(loss, c.tcp(), failover.NoResult)
 	last := h.incidents[len(h.incidents)-1]
 	isOnlyPaused := last.isAlone && c.server.isPaused() && c.tcp().Known
 	h.require(!isOnlyPaused || !isReset, "worse", "a reset discards the input of a paused server")

@@ -16,6 +16,7 @@ type Activity struct {
 	Received atomic.Int64 // bytes read from it
 	Busy     atomic.Bool  // the reader handles data, and does not wait in Read
 	InRead   atomic.Bool  // a Read of the transport is in progress
+	Dials    DialLog      // written by the search for another server
 
 	base     time.Time
 	lastByte atomic.Int64 // when data was last read, as a duration since base

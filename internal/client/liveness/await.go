@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/failover"
 )
 
 // AwaitByte waits until data arrives after the time since, or until gone is closed. No Watcher may run meanwhile.
@@ -78,7 +79,7 @@ func hasArrivedSince(loss *connection.Loss, tcp connection.TCPEvidence, now time
 func HasUploadResumed(loss *connection.Loss, tcp connection.TCPEvidence) bool {
 	// A steady flow is also acknowledged if the server is paused, or if its data waits for a lost segment. Only a backlog then
 	// shows that the link is the limit.
-	wasAcknowledging := MayBePaused(loss, loss.TCP) || loss.Cause == connection.CauseStalled
+	wasAcknowledging := MayBePaused(loss, loss.TCP, failover.NoResult) || loss.Cause == connection.CauseStalled
 	isSteadyFlow := wasAcknowledging && tcp.Unsent == 0
 	return tcp.Acked > loss.TCP.Acked && IsUploading(tcp) && !isSteadyFlow
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/failover"
 	"vigil/internal/moment"
 )
 
@@ -30,6 +31,7 @@ type Closing struct {
 	Asked time.Time        // since when a PING is unanswered, or zero
 	RTT   time.Duration    // without load
 	TCP   connection.TCPEvidence
+	Dial  failover.DialResult // of DialForClose
 
 	HasUnconfirmed bool // the server may still have messages to read
 	MayResend      bool // Close returns their count as an error, so they must not arrive much later
@@ -78,14 +80,14 @@ func (c Closing) IsLate(now time.Time) bool {
 	return c.Stale != nil || !c.Asked.IsZero() && now.Sub(c.Asked) > c.RTT+latePong
 }
 
-// LooksPaused reports whether the server is late, although its kernel acknowledges data.
+// LooksPaused reports whether the server is late, although its kernel answers.
 func (c Closing) LooksPaused(now time.Time) bool {
 	if c.Stale != nil {
-		return MayBePaused(c.Stale, c.Stale.TCP) // a later cut does not count: a full close would only lose more
+		return MayBePaused(c.Stale, c.Stale.TCP, c.Dial) // a later cut does not count: a full close would only lose more
 	}
 	isUnanswered := c.TCP.Unacked > 0 && c.TCP.Backoff > 0 && !c.TCP.ZeroWindow
 	isReachable := c.TCP.Known && !isUnanswered && !hasUnansweredRepeats(c.TCP)
-	return c.IsLate(now) && isReachable
+	return c.IsLate(now) && (isReachable || c.Dial == failover.Accepted)
 }
 
 // CloseWait limits the caller's wait for a server to read a half-closed socket. The zero value does not wait.

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"vigil/internal/failover"
 )
 
 // progressInterval is how often Finish reads the TCP_INFO of a half-closed socket.
@@ -60,7 +62,14 @@ func Finish(nc net.Conn, a *Activity, state Closing, wait CloseWait) (isRead boo
 		result <- socket.drain(ctx, linger)
 	}()
 	progressAt := began
-	for !wait.isOver(state, progressAt, time.Now()) {
+	for {
+		now := time.Now()
+		if wait.isOver(state, progressAt, now) && wait.isFinal && now.Before(wait.deadline) { // a pause would extend the wait
+			state.Dial = DialForClose(nc, a, state)
+		}
+		if wait.isOver(state, progressAt, now) {
+			break
+		}
 		select {
 		case isRead := <-result:
 			return isRead && state.mayAnswerEnd(time.Since(began))
@@ -80,6 +89,18 @@ func Finish(nc net.Conn, a *Activity, state Closing, wait CloseWait) (isRead boo
 		closeFully(nc)
 	}
 	return false
+}
+
+// DialForClose returns Closing.Dial. If the server is late, and there is no evidence yet, it dials once. That takes up to
+// a round trip and latePong, so the caller should have messages that depend on the result.
+func DialForClose(nc net.Conn, a *Activity, state Closing) failover.DialResult {
+	if state.TCP.Known || !NeedsDials(nc, a) || !state.IsLate(time.Now()) {
+		return failover.NoResult
+	}
+	if a.Dials.Result() == failover.NoResult {
+		a.Dials.dial(nc, state.RTT+latePong)
+	}
+	return a.Dials.Result()
 }
 
 // halfClosed is a connection that its reader and its writer have lost.

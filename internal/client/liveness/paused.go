@@ -11,12 +11,12 @@ import (
 // the connection later.
 //
 // tcp is the kernel's present data. The loss can be seconds old, and an overloaded program may have written its PINGs only
-// after it.
-func MayBePaused(loss *connection.Loss, tcp connection.TCPEvidence) bool {
+// after it. dial is the evidence of new connections, for which NeedsDials has the cases.
+func MayBePaused(loss *connection.Loss, tcp connection.TCPEvidence, dial failover.DialResult) bool {
 	if !tcp.Known { // the socket may be closed
 		tcp = loss.TCP
 	}
-	if hasUnansweredRepeats(tcp) {
+	if hasUnansweredRepeats(tcp) || dial == failover.NotAccepted {
 		return false
 	}
 	hasNewAck := tcp.Acked > loss.TCP.Acked
@@ -25,7 +25,7 @@ func MayBePaused(loss *connection.Loss, tcp connection.TCPEvidence) bool {
 	case connection.CauseFrozen, connection.CauseNotReading:
 		return true
 	case connection.CauseStale: // the kernel had no evidence at the loss
-		return isAllAcknowledged || hasNewAck || tcp.ZeroWindow
+		return isAllAcknowledged || hasNewAck || tcp.ZeroWindow || dial == failover.Accepted
 	case connection.CauseHostGone: // a late PING may only have been on its way
 		return isAllAcknowledged && hasNewAck
 	}
@@ -38,8 +38,8 @@ func hasUnansweredRepeats(tcp connection.TCPEvidence) bool {
 	return max(tcp.Retransmits, tcp.Probes) >= failover.GoneAfter
 }
 
-// IsCutOff reports whether a lost connection must be left with Reset. Without TCP_INFO, a pause looks
-// the same as a cut, and counts as one: NATS allows a loss, but not a change of order.
-func IsCutOff(loss *connection.Loss, tcp connection.TCPEvidence) bool {
-	return loss.Cause.Stale() && !MayBePaused(loss, tcp)
+// IsCutOff reports whether a lost connection must be left with Reset. Without evidence, a pause
+// counts as a cut: NATS allows a loss, but not a change of order.
+func IsCutOff(loss *connection.Loss, tcp connection.TCPEvidence, dial failover.DialResult) bool {
+	return loss.Cause.Stale() && !MayBePaused(loss, tcp, dial)
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"vigil/connection"
+	"vigil/internal/failover"
 )
 
 // A reset discards what a paused server has not read. So it needs a sign of a cut, if the kernel gives any data.
@@ -18,7 +19,7 @@ func TestIsCutOffWithoutACause(t *testing.T) {
 		{"the window has just closed", connection.TCPEvidence{Known: true, Unsent: 6, ZeroWindow: true}, false},
 		{"the program has not written its PINGs", connection.TCPEvidence{Known: true}, false},
 	} {
-		if got := IsCutOff(&connection.Loss{Cause: connection.CauseStale, TCP: tc.tcp}, tc.tcp); got != tc.want {
+		if got := IsCutOff(&connection.Loss{Cause: connection.CauseStale, TCP: tc.tcp}, tc.tcp, failover.NoResult); got != tc.want {
 			t.Errorf("%s: %t, want %t", tc.why, got, tc.want)
 		}
 	}
@@ -42,7 +43,7 @@ func TestIsCutOffAfterTheLoss(t *testing.T) {
 		{"the socket is closed", connection.CauseFrozen, tcp{}, false},
 	} {
 		loss := &connection.Loss{Cause: tc.cause, TCP: tcp{Known: true}}
-		if got := IsCutOff(loss, tc.now); got != tc.want {
+		if got := IsCutOff(loss, tc.now, failover.NoResult); got != tc.want {
 			t.Errorf("%s: %t, want %t", tc.why, got, tc.want)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 // Path has the evidence of a proxy between a client and its server.
 type Path = failover.Path
 
-// NewPath returns the Path of a connection that was just dialled. Without the kernel's data, the Path is empty: no
+// NewPath returns the Path of a connection that was just dialled. Without a socket of the kernel, the Path is empty: no
 // server looks paused then, so a proxy makes no difference.
 func NewPath(nc net.Conn, a *Activity) Path {
 	tcp := TCPInfo(nc, a)
-	if !tcp.Known {
+	if !IsKernelSocket(nc) {
 		return Path{}
 	}
 	return failover.NewPath(nc.RemoteAddr(), tcp.RTT)

@@ -27,14 +27,15 @@ type Replacement struct {
 
 // Due reports whether to close the old connection now. tcp is the kernel's data about it. Call Due about every 20 ms
 // until it returns true or data arrives on the old connection.
-func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence) bool {
+func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence, dial failover.DialResult) bool {
 	d := &r.decision
 	d.Old, d.New, d.SilentSince, d.Answered = r.Old, r.New, r.SilentSince, r.Answered
 	d.MaxPause, d.IsPauseSet = r.PausedWait.Length, r.PausedWait.IsSet
 	if r.PausedWait.IsSet { // it counts from the loss, like the wait for the only server
 		d.MaxPause -= r.Answered.Sub(r.Loss.At)
 	}
-	d.Acknowledged = MayBePaused(r.Loss, tcp)
+	d.Acknowledged = MayBePaused(r.Loss, tcp, dial)
+	d.Dial = dial
 	return d.Due(now, failover.TCP{
 		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,
 		Backoff: tcp.Backoff, Probes: tcp.Probes, SinceAck: tcp.SinceAck, RTT: tcp.RTT,

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/failover"
 )
 
 func TestReplacement(t *testing.T) {
@@ -70,7 +71,7 @@ func TestReplacement(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			r := Replacement{Old: a, New: tc.new, Loss: &connection.Loss{Cause: tc.cause}, SilentSince: start.Add(-tc.silent), Answered: start, PausedWait: Path{}.PausedWait(0)}
 			since := time.Duration(0)
-			for !r.Due(start.Add(since), tc.tcp(since)) {
+			for !r.Due(start.Add(since), tc.tcp(since), failover.NoResult) {
 				if since += 20 * time.Millisecond; since > time.Minute {
 					t.Fatal("the old connection is never closed")
 				}

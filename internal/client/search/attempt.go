@@ -67,12 +67,19 @@ func (r *round[C]) try(ctx context.Context, a *attempt) {
 	conn, failure := r.host.Try(ctx, Attempt{
 		Target:    a.target,
 		LateAfter: a.timeouts.late,
-		Connected: func() { a.isConnected.Store(true) },
+		Connected: func() { r.reportConnected(a) },
 		Late:      func(silence time.Duration, err error) bool { return r.reportSilence(ctx, a, silence, err) },
 		Answered:  func() time.Duration { return r.reportAnswer(ctx, a) },
 	})
 	a.cancel()
 	r.reports <- report[C]{attempt: a, kind: attemptEnded, conn: conn, failure: failure}
+}
+
+func (r *round[C]) reportConnected(a *attempt) {
+	a.isConnected.Store(true)
+	if r.host.Connected != nil {
+		r.host.Connected(a.target)
+	}
 }
 
 func (r *round[C]) reportSilence(ctx context.Context, a *attempt, silence time.Duration, err error) (mayStayOpen bool) {

@@ -25,6 +25,8 @@ type Host[C any] struct {
 	Discard func(C)
 	// Planned, if set, gets the next attempt, perhaps several times. With a wait of 0, the attempt begins now.
 	Planned func(t Target, wait time.Duration)
+	// Connected, if set, is called when TCP has connected in an attempt at t. Several calls run at the same time.
+	Connected func(t Target)
 	// Failed, if set, gets each failure. With Overlaps, that of a late attempt has the error context.DeadlineExceeded.
 	Failed func(t Target, f Failure)
 }

@@ -7,6 +7,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/failover"
 )
 
 // Reasons why no message is taken back, for connection.Event.TakeBackErr.
@@ -21,6 +22,7 @@ var (
 type Exit struct {
 	Loss      *connection.Loss       // of a stale connection: the loss with which it became stale
 	TCP       connection.TCPEvidence // just before the end
+	Dial      failover.DialResult    // just before the end
 	HasNext   bool                   // the program will publish on another connection
 	HasBuffer bool                   // messages may wait for that connection
 	IsHidden  bool                   // the caller cannot see the messages in the data
@@ -29,14 +31,14 @@ type Exit struct {
 // MayBePaused reports whether the server may still read the data after a half-close.
 func (e Exit) MayBePaused() bool {
 	if !e.HasNext { // a later cut cannot change the order
-		return liveness.MayBePaused(e.Loss, e.Loss.TCP)
+		return liveness.MayBePaused(e.Loss, e.Loss.TCP, e.Dial)
 	}
-	return liveness.MayBePaused(e.Loss, e.TCP)
+	return liveness.MayBePaused(e.Loss, e.TCP, e.Dial)
 }
 
 // MustReset reports whether the kernel must discard the data. After a cut, it would arrive after newer messages. Without
 // a next connection, there are none.
-func (e Exit) MustReset() bool { return e.HasNext && liveness.IsCutOff(e.Loss, e.TCP) }
+func (e Exit) MustReset() bool { return e.HasNext && liveness.IsCutOff(e.Loss, e.TCP, e.Dial) }
 
 // MayTakeBack reports whether the caller should use Log.Take. If not, err is the reason, or nil if none is worth reporting.
 func (e Exit) MayTakeBack() (ok bool, err error) {

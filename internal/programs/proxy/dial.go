@@ -51,22 +51,22 @@ func newDialer(cfg Config, st *status) (*dialer, error) {
 	}, nil
 }
 
-// newSearch prepares a search. pace is search.Host.Pace, and may be nil.
-func (d *dialer) newSearch(ctx context.Context, r search.Request, pace func(search.Target) search.Pace) *search.Search[*server] {
+// searchHost returns the proxy's part of one search.
+func (d *dialer) searchHost() search.Host[*server] {
 	targets := d.servers.targets
 	if d.shuffle {
 		seed := maphash.MakeSeed()
 		targets = func(ctx context.Context) []search.Target { return d.servers.shuffledTargets(ctx, seed) }
 	}
-	return search.New(ctx, r, search.Host[*server]{
-		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true, Pace: pace,
+	return search.Host[*server]{
+		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true,
 		Targets: targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
-	})
+	}
 }
 
 // find returns the first server that answers, or nil if ctx ends before.
 func (d *dialer) find(ctx context.Context) *server {
-	s := d.newSearch(ctx, search.Request{}, nil)
+	s := search.New(ctx, search.Request{}, d.searchHost())
 	defer s.Stop()
 	return s.Find()
 }

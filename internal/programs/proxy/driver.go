@@ -82,6 +82,8 @@ func (d *driver) facts(now time.Time) (f lines.Facts) {
 	f.Lines[merge.Own].Server = lines.Server{ServerID: own.id, Cluster: own.info.Cluster, InLameDuck: d.inLameDuck}
 	if d.loss != nil {
 		f.TCP, f.PausedWait = liveness.TCPInfo(own.Conn, own.Activity), own.evidence().path.PausedWait(p.cfg.PausedWait)
+		f.NeedsDials = liveness.NeedsDials(own.Conn, own.Activity)
+		f.AcceptedAt = own.Activity.Dials.AcceptedAt()
 		f.RecheckWait = lines.RecheckWait(own.evidence().path.MinRTT)
 		f.IsRecovering, f.IsRefused = liveness.IsRecovering(own.Activity, d.loss, f.TCP, now), d.refusal() != nil
 	}
@@ -100,7 +102,9 @@ func (d *driver) do(a lines.Action) {
 	case lines.Recheck:
 		s.tasks.Go(func() { d.recheck(a) })
 	case lines.KeepAlive:
-		liveness.KeepAlive(s.server.Conn, a.Loss)
+		liveness.KeepAlive(s.server.Conn, s.server.Activity, a.Loss)
+	case lines.SetDialResult:
+		s.server.Activity.Dials.SetResult(a.Dial)
 	case lines.CloseOwn:
 		s.leaveServer(a.Loss)
 	case lines.ReportLost:
@@ -119,7 +123,10 @@ func (d *driver) do(a lines.Action) {
 
 func (d *driver) startSearch(r search.Request) {
 	if d.search == nil {
-		d.search = d.session.proxy.dialer.newSearch(d.session.ctx, r, d.pace)
+		host := d.session.proxy.dialer.searchHost()
+		host.Pace = d.pace
+		host.Connected = d.recordConnected
+		d.search = search.New(d.session.ctx, r, host)
 	}
 	running := d.search
 	d.session.tasks.Go(func() {
@@ -132,6 +139,12 @@ func (d *driver) startSearch(r search.Request) {
 			}
 		})
 	})
+}
+
+func (d *driver) recordConnected(t search.Target) {
+	if own := d.session.server; t.Address == own.address {
+		own.Activity.Dials.RecordAccepted()
+	}
 }
 
 func (d *driver) pace(t search.Target) search.Pace {
@@ -147,7 +160,7 @@ func (d *driver) recheck(a lines.Action) {
 	s := d.session
 	ctx, cancel := context.WithDeadline(s.ctx, a.At)
 	defer cancel()
-	again, err := s.proxy.dialer.connect(ctx, search.Attempt{Target: s.server.target, Connected: func() {}})
+	again, err := s.proxy.dialer.connect(ctx, search.Attempt{Target: s.server.target, Connected: s.server.Activity.Dials.RecordAccepted})
 	if err == nil {
 		again.Close()
 		d.handle(lines.Event{Kind: lines.Rechecked, Loss: a.Loss, Server: lines.Server{ServerID: again.id}})

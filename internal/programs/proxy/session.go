@@ -228,6 +228,8 @@ func (s *session) mayServerReadLater(e ending) bool {
 	}
 	now := time.Now()
 	state := liveness.Closing{Asked: now.Add(-linger), TCP: liveness.TCPInfo(s.server.Conn, s.server.Activity)}
+	state.RTT = s.server.evidence().path.MinRTT
+	state.Dial = liveness.DialForClose(s.server.Conn, s.server.Activity, state)
 	return state.LooksPaused(now)
 }
 

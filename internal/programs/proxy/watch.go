@@ -143,14 +143,15 @@ func (s *session) leaveServer(loss *connection.Loss) {
 		s.proxy.dialer.servers.markSilent(s.server.address)
 	}
 	tcp := liveness.TCPInfo(s.server.Conn, s.server.Activity)
-	isCutOff := liveness.IsCutOff(loss, tcp)
+	dial := s.server.Activity.Dials.Result()
+	isCutOff := liveness.IsCutOff(loss, tcp, dial)
 	s.server.wasCutOff.Store(isCutOff)
 	if s.ctx.Err() != nil { // the client may have ended, and a paused server can still get its data
 		return
 	}
 	s.end(loss)
 	switch {
-	case liveness.MayBePaused(loss, tcp):
+	case liveness.MayBePaused(loss, tcp, dial):
 		s.server.spool.leave(&s.proxy.spools)
 	case isCutOff:
 		repeat := liveness.Reset(s.server.Conn)

@@ -1,0 +1,89 @@
+package lines
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/internal/failover"
+)
+
+// maxAcceptAge is how old the last accepted connection may be when a line gets a half-close.
+const maxAcceptAge = time.Second
+
+// dials recognises a paused server from new connections. It is zero without Facts.NeedsDials.
+//
+// The search and the recheck make most of them anyway. The machine adds a Recheck only if their
+// evidence is missing or old.
+type dials struct {
+	failover.Dials
+	reported  failover.DialResult // by the last SetDialResult
+	hasAnswer bool                // a server has answered a Recheck
+	lastUntil time.Time           // when the wait for the INFO of the last dial ends, or zero
+}
+
+func (m *Machine) usesDials() bool { return m.facts.NeedsDials && m.facts.RecheckWait > 0 }
+
+// updateDials updates the result for a stale line, and keeps its evidence recent.
+func (m *Machine) updateDials() {
+	if !m.usesDials() {
+		return
+	}
+	if m.isPauseRuledOut() {
+		m.reportDialResult(failover.NoResult)
+		return
+	}
+	d := &m.own.dials
+	d.Since = m.outage.loss.At
+	d.Update(m.now, m.facts.AcceptedAt)
+	m.reportDialResult(d.Result())
+	if d.IsDue(m.now) {
+		m.dialOwnServer(m.facts.RecheckWait + failover.DialTimeout)
+	}
+	if d.Result() != failover.NotAccepted {
+		m.wakeAt(m.now.Add(pausePollInterval)) // a dial connects without an event
+	}
+}
+
+// isPauseRuledOut reports whether a server has answered at the old address, so that the silence
+// may have been a cut. A wait that the user has set also applies behind a load balancer. Then only
+// the old process counts.
+func (m *Machine) isPauseRuledOut() bool {
+	r := m.own.replacement
+	isBack := m.own.recheck.isBack() || r != nil && r.New.ID == r.Old.ID
+	hasAnswer := m.own.dials.hasAnswer || r != nil && r.New.Address == r.Old.Address
+	return isBack || hasAnswer && !m.facts.PausedWait.IsSet
+}
+
+func (m *Machine) reportDialResult(r failover.DialResult) {
+	if m.own.dials.reported != r {
+		m.own.dials.reported = r
+		m.do(Action{Kind: SetDialResult, Dial: r})
+	}
+}
+
+func (m *Machine) dialOwnServer(timeout time.Duration) {
+	deadline := m.now.Add(timeout)
+	if m.usesDials() {
+		m.own.dials.Begin(deadline)
+	}
+	m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: deadline})
+}
+
+// closeStaleOrWake closes the stale line. If only an old dial shows a pause, it dials once more
+// first. A cut may have followed, and after a half-close old messages would arrive after new ones.
+func (m *Machine) closeStaleOrWake() {
+	d := &m.own.dials
+	if d.reported != failover.Accepted {
+		m.closeOwn(m.outage.loss)
+		return
+	}
+	if d.lastUntil.IsZero() && m.now.Sub(m.facts.AcceptedAt) > maxAcceptAge {
+		d.lastUntil = m.now.Add(m.facts.RecheckWait)
+		m.dialOwnServer(m.facts.RecheckWait + maxLateAnswer)
+	}
+	m.wakeAt(d.lastUntil)
+	if !d.IsDialing() && !m.now.Before(d.lastUntil) {
+		m.closeOwn(m.outage.loss)
+	}
+}

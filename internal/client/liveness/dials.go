@@ -1,0 +1,55 @@
+package liveness
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"vigil/internal/failover"
+)
+
+// DialLog records the new connections to the host of a silent server. Its methods may be called concurrently.
+type DialLog struct {
+	acceptedAt     atomic.Pointer[time.Time]
+	result         atomic.Uint32
+	lacksKeepAlive atomic.Bool
+}
+
+// Record calls RecordAccepted if the new connection nc has the same peer as old, which owns the log.
+func (l *DialLog) Record(old, nc net.Conn) {
+	oldPeer, newPeer := old.RemoteAddr(), nc.RemoteAddr()
+	if oldPeer != nil && newPeer != nil && oldPeer.String() == newPeer.String() {
+		l.RecordAccepted()
+	}
+}
+
+// RecordAccepted records that the host has just accepted a connection.
+func (l *DialLog) RecordAccepted() { l.acceptedAt.Store(new(time.Now())) }
+
+// AcceptedAt returns the time of the last RecordAccepted, or zero.
+func (l *DialLog) AcceptedAt() time.Time {
+	if at := l.acceptedAt.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
+// SetResult stores the result for the code that ends the connection.
+func (l *DialLog) SetResult(r failover.DialResult) { l.result.Store(uint32(r)) }
+
+// Result returns the value of SetResult.
+func (l *DialLog) Result() failover.DialResult { return failover.DialResult(l.result.Load()) }
+
+// dial sets the result with a connection of its own, on which it sends nothing.
+func (l *DialLog) dial(old net.Conn, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	nc, err := failover.DialPeer(ctx, old)
+	if err != nil {
+		l.SetResult(failover.NotAccepted)
+		return
+	}
+	nc.Close()
+	l.SetResult(failover.Accepted)
+}
