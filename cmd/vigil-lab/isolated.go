@@ -1,7 +1,10 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"os"
+	"runtime"
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/programs/cli"
@@ -19,5 +22,17 @@ func runIsolated(f func() error) error {
 	if err == nil && status != cli.OK { // f ran in the new process, and failed there
 		os.Exit(status)
 	}
-	return err
+	return withRemedy(err, runtime.GOOS)
+}
+
+// withRemedy adds advice to an error that means that this machine cannot simulate a fault. system is a value of GOOS.
+func withRemedy(err error, system string) error {
+	if _, isUnsupported := errors.AsType[*fault.UnsupportedError](err); !isUnsupported {
+		return err
+	}
+	remedy := "run it on Linux, such as in a virtual machine"
+	if system == "linux" {
+		remedy = "run it as root; a container also needs 'docker run --privileged'"
+	}
+	return fmt.Errorf("%w; %s; 'vigil-lab' and 'vigil-lab app' work here as they are", err, remedy)
 }

@@ -36,7 +36,7 @@ You can add clients: nats.go with your settings, or any NATS program. The lab wa
 program's connections.
 
   vigil-lab matrix --nats-ping-interval 20s --nats-max-pings-out 2
-  vigil-lab matrix --exec 'my-consumer --server {url}'
+  vigil-lab matrix --exec "my-consumer --server {url}"
 
 To measure how soon the clients of a cluster connect to another server if theirs is gone:
 
@@ -157,7 +157,7 @@ func (f *matrixFlags) checkPrograms() error {
 	for i, command := range f.Programs {
 		words := strings.Fields(command)
 		if len(words) == 0 {
-			return cli.Usagef("--exec: want a command such as 'my-consumer --server %s'", matrix.URLPlaceholder)
+			return cli.Usagef(`--exec: want a command such as "my-consumer --server %s"`, matrix.URLPlaceholder)
 		}
 		if strings.ContainsAny(words[0], "'\"\\$`~{(<>&|;*?[") {
 			continue

@@ -1,12 +1,12 @@
 // Command vigil is a NATS broker, and a set of clients that detect a dead broker within 2 seconds.
 //
 //	vigil broker                 start a broker on 127.0.0.1:4222
-//	vigil sub 'orders.>'         print messages and connection events
+//	vigil sub "orders.>"         print messages and connection events
 //	vigil pub orders.new hello   publish a message
 //	vigil req time.in paris      send a request and print the reply
 //	vigil reply time.in noon     answer requests
 //	vigil stream                 add, list and remove streams, which store messages
-//	vigil ping                   measure round-trip times, show the connection's state
+//	vigil ping                   measure round-trip times, show the connection"s state
 //	vigil check connection       check a connection, for Nagios or Prometheus
 //	vigil doctor orders.new      find out why a subscriber receives nothing
 //	vigil proxy --server URL     detect a dead server for clients in any language

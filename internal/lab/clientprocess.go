@@ -5,12 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"vigil/internal/lab/fault"
@@ -49,7 +46,7 @@ func RunClient(c Contender, args []string, stdout, stderr io.Writer) error {
 		}
 	}
 	fault.ExitWithParent()
-	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	running, stop := fault.UntilTerminated()
 	defer stop()
 	meter := NewPauseMeter()
 	defer meter.Close()

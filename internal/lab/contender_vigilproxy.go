@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"vigil/connection"
 	"vigil/heartbeat"
@@ -64,7 +61,7 @@ func (s *Stage) StartVigilProxy(ctx context.Context, c *ClientProcess) (err erro
 // It writes the proxy's address to stdout. It writes each [Event] as a line of JSON to stderr, and the proxy's notes as text.
 func RunVigilProxy(addrs string, stdout, stderr io.Writer) error {
 	fault.ExitWithParent()
-	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	running, stop := fault.UntilTerminated()
 	defer stop()
 	tlsConfig, err := SecurityFromEnv().ClientTLS()
 	if err != nil {

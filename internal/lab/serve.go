@@ -11,10 +11,8 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -137,6 +135,8 @@ func Commands() map[string]func(args []string) error {
 // [Security].
 func Serve(name, addr string, o ServeOptions, out io.Writer) error {
 	fault.ExitWithParent()
+	running, cancel := fault.UntilTerminated()
+	defer cancel()
 	url, stop, err := serveBroker(name, addr, o)
 	if err != nil {
 		return err
@@ -145,9 +145,7 @@ func Serve(name, addr string, o ServeOptions, out io.Writer) error {
 	if _, err := fmt.Fprintln(out, url); err != nil {
 		return fmt.Errorf("lab: serve %s: tell the address: %w", name, err)
 	}
-	ended := make(chan os.Signal, 1)
-	signal.Notify(ended, os.Interrupt, syscall.SIGTERM)
-	<-ended
+	<-running.Done()
 	return nil
 }
 

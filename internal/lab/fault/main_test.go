@@ -42,6 +42,14 @@ var roles = map[string]func() int{
 			}
 		}
 	},
+	"orderly": func() int {
+		ExitWithParent()
+		running, cancel := UntilTerminated()
+		defer cancel()
+		fmt.Println("ready")
+		<-running.Done()
+		return 0
+	},
 	"mute": func() int { ExitWithParent(); select {} },
 }
 

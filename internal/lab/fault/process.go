@@ -176,10 +176,10 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Terminate sends SIGTERM to the child and does not wait: see Done. On Windows it returns an
-// *UnsupportedError.
+// Terminate sends SIGTERM to the child and does not wait: see Done. On Windows it has the same effect,
+// but only on a child that has called ExitWithParent.
 func (p *Process) Terminate() error {
-	if err := terminate(p.cmd.Process); err != nil {
+	if err := p.terminate(); err != nil {
 		return fmt.Errorf("fault: terminate process %d: %w", p.PID(), err)
 	}
 	return nil

@@ -11,6 +11,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestProcessEchoesAndIsKilled(t *testing.T) {
@@ -93,3 +95,15 @@ func TestTailKeepsTheLastBytes(t *testing.T) {
 type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+
+// A server needs the orderly end for lame duck mode, and a client for its last events.
+func TestTerminateOnEverySystem(t *testing.T) {
+	for role, wantOrderly := range map[string]bool{"orderly": true, "echo": false} {
+		p := start(t, play(role))
+		testenv.Must(t, p.Terminate())
+		waitFor(t, "the end", p.Done())
+		if isOrderly := p.Err() == nil; isOrderly != wantOrderly {
+			t.Errorf("%s has ended with %v", role, p.Err())
+		}
+	}
+}

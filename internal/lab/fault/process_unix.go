@@ -7,6 +7,6 @@ import (
 	"syscall"
 )
 
-func terminate(p *os.Process) error { return p.Signal(syscall.SIGTERM) }
+func (p *Process) terminate() error { return p.cmd.Process.Signal(syscall.SIGTERM) }
 
 func thaw(p *os.Process) error { return p.Signal(syscall.SIGCONT) }

@@ -14,7 +14,10 @@ func childAttributes() *syscall.SysProcAttr {
 // errWindows is the reason why a signal cannot be sent.
 var errWindows = errors.New("Windows has no such signal")
 
-func terminate(*os.Process) error { return &UnsupportedError{"terminating a process", errWindows} }
+func (p *Process) terminate() error {
+	_, err := p.lifeline.Write([]byte{0})
+	return err
+}
 
 func freeze(*os.Process) error { return &UnsupportedError{"freezing a process", errWindows} }
 

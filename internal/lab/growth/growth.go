@@ -164,7 +164,7 @@ func (s *session) kill() { s.nc.Close(); s.process.Kill() }
 func (s *session) cpu() (time.Duration, error) {
 	t, ok := fault.CPUTime(s.process.PID())
 	if !ok {
-		return 0, errors.New("the CPU time of another process is not known on this system")
+		return 0, errors.New("the CPU time of another process is not known on this system; run this command on Linux, such as in a container")
 	}
 	return t, nil
 }

@@ -63,12 +63,17 @@ memory to the system within seconds.
 Sizes are in bytes, or have a unit: K, M and G are powers of 1000, KB, MB and GB
 are powers of 1024.`,
 		Example: `  vigil broker
-  vigil broker -c nats.conf      use a configuration file
-  vigil broker -t -c nats.conf   only check the file
-  vigil broker -p -1             listen on any free port
-  vigil broker -m 8222           monitoring on http://127.0.0.1:8222
   vigil broker --max_payload 8MB --memory_budget 2GB
-  vigil broker -a 0.0.0.0        listen on all interfaces, without a login`,
+
+Check a configuration file, and then use it:
+  vigil broker -t -c nats.conf
+  vigil broker -c nats.conf
+
+Listen on any free port, with monitoring on http://127.0.0.1:8222:
+  vigil broker -p -1 -m 8222
+
+Listen on all interfaces, without a login:
+  vigil broker -a 0.0.0.0`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cli.Usagef("unexpected argument %q; pass a configuration file with -c FILE", args[0])

@@ -66,6 +66,8 @@ So that tests need not wait, --lame_duck_grace_period is 0 and
 		Example: `  vigil test-broker --by_hand
   vigil test-broker
   vigil test-broker --control 127.0.0.1:8333
+
+In a Unix shell:
   curl -d '{"subject": "orders.>", "count": 1}' 127.0.0.1:8333/v1/await/subscribers
   curl -d '' 127.0.0.1:8333/v1/crash
   curl -d '' 127.0.0.1:8333/v1/restart

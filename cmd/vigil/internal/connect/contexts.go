@@ -102,7 +102,7 @@ replaces the old one completely.
 Passwords and tokens are written to the context's file as you give them. To keep
 them elsewhere, write where they are: env://NAME for a variable, file:///path for a
 file.`,
-		Example: `  vigil context add prod --server tls://broker.example --creds ~/prod.creds --select
+		Example: `  vigil context add prod --server tls://broker.example --creds prod.creds --select
   vigil context add test --server nats://test:4222 --user app --password env://TEST_PASSWORD`,
 		Args: oneContextName,
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -202,9 +202,11 @@ confirms it, and the stream drops a second copy within its duplicate window. The
 fails if there is no stream, or if the stream is full and refuses a message. --timeout
 then limits the time in which messages wait and none is stored.`,
 		Example: `  vigil pub orders.new hello
+  vigil pub orders.new hello -H "Trace-Id: {{ID}}" --reply orders.answers
+  vigil pub "ticks.{{Count}}" "tick {{Count}}" --every 100ms --count 0
+
+In a Unix shell:
   vigil pub orders.new < order.json
-  vigil pub orders.new hello -H 'Trace-Id: {{ID}}' --reply orders.answers
-  vigil pub 'ticks.{{Count}}' 'tick {{Count}}' --every 100ms --count 0
   tail -f log | vigil pub logs - --confirmed
   vigil pub orders.new - --jetstream < orders.txt`,
 		Args: cobra.RangeArgs(1, 2),

@@ -58,14 +58,17 @@ The command runs in the system's shell. It reads the request from standard input
 environment has the subject in $NATS_REQUEST_SUBJECT, and the request in
 $NATS_REQUEST_BODY unless that is longer than 127 KiB or contains a zero byte. Quote
 these variables in the command, because other clients choose their values. If the
-command fails, no reply is sent.
+command fails, no reply is sent. On Windows the shell is cmd.exe, which can run the value
+of a variable as a command even in quotes: let your program read the variables there.
 
 After SIGINT or SIGTERM, the command still answers the requests that the broker has
 delivered, for up to 5 s. A second signal stops it at once.`,
-		Example: `  vigil reply time 'it is {{Time}}'
-  vigil reply greet 'hello {{Request}}'
-  vigil reply 'echo.>' --echo
-  vigil reply upper --command 'tr a-z A-Z'`,
+		Example: `  vigil reply time "it is {{Time}}"
+  vigil reply greet "hello {{Request}}"
+  vigil reply "echo.>" --echo
+
+In a Unix shell:
+  vigil reply upper --command "tr a-z A-Z"`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return connect.ExplainPermission(f.run(cmd.Context(), args[0], args[1:]))
@@ -74,7 +77,7 @@ delivered, for up to 5 s. A second signal stops it at once.`,
 	f.Register(cmd)
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, `key:value`; may be repeated")
-	flags.StringVarP(&f.queue, "queue", "q", replyQueue, "queue `group` to join, so that one member answers each request; \"\" is no group")
+	flags.StringVarP(&f.queue, "queue", "q", replyQueue, "queue `group` to join, so that one member answers each request; --queue= is no group")
 	flags.BoolVar(&f.redundant, "redundant", false, `subscribe at two servers of a cluster, and miss no request if one of them fails; needs --queue ""`)
 	f.RegisterNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many requests; 0 is no limit")

@@ -59,8 +59,10 @@ does no harm.
 Exit status 3 means that too few replies arrived in time or, with --wait-for-empty,
 no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
 		Example: `  vigil req time.in paris
+  vigil req help topics --raw --timeout 500ms
+
+In a Unix shell:
   vigil req orders.check < order.json
-  vigil req help '' --raw --timeout 500ms
   vigil req '$SRV.PING' '' --replies 0`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {

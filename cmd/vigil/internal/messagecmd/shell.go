@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"runtime"
 
 	"vigil/subscriber"
 )
@@ -20,12 +18,7 @@ const maxVariable = 127 << 10
 // the payload of m from standard input. $NATS_REQUEST_SUBJECT has the subject. $NATS_REQUEST_BODY has
 // the payload, if it is short enough and has no zero byte.
 func runCommand(ctx context.Context, command string, m *subscriber.Msg, stderr io.Writer) ([]byte, error) {
-	shell := []string{"/bin/sh", "-c"}
-	if runtime.GOOS == "windows" {
-		shell = []string{"cmd", "/C"}
-	}
-	cmd := exec.CommandContext(ctx, shell[0], shell[1], command)
-	ownProcessGroup(cmd)
+	cmd := shellCommand(ctx, command)
 	cmd.Env = append(os.Environ(), "NATS_REQUEST_SUBJECT="+m.Subject)
 	if len(m.Data) <= maxVariable && !bytes.ContainsRune(m.Data, 0) {
 		cmd.Env = append(cmd.Env, "NATS_REQUEST_BODY="+string(m.Data))

@@ -15,7 +15,7 @@ var errNoJetStream = errors.New("the server has no JetStream for this account, o
 
 // noStreamError returns the error for a subject that no stream holds.
 func noStreamError(subj string) error {
-	return fmt.Errorf("no stream holds the subject %s; add one: vigil stream add NAME --subjects '%[1]s'", subj)
+	return fmt.Errorf("no stream holds the subject %s; add one: vigil stream add NAME --subjects %[1]q", subj)
 }
 
 // JetStream's codes for a refused message.

@@ -143,14 +143,14 @@ When the command ends by itself, or by SIGINT or SIGTERM, it reports the number 
 messages that had arrived and were not printed. After such a signal, it waits at most 1 s
 for a blocked standard output. If the reader closes the pipe, as head does, the command
 ends without a report.`,
-		Example: `  vigil sub 'orders.>' 'returns.>'
-  vigil sub 'orders.>' --json | jq .data
-  vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
-  vigil sub 'orders.>' --durable billing --all
+		Example: `  vigil sub "orders.>" "returns.>"
+  vigil sub "orders.>" --json | jq .data
+  vigil sub "orders.>" --redundant -s nats://a:4222,nats://b:4222
+  vigil sub "orders.>" --durable billing --all
   vigil sub --stream ORDERS --since 10m
   vigil sub ready --count 1 --wait 5s --raw
-  vigil sub '>' --report-subjects --wait 10s
-  vigil sub 'orders.>' --translate 'jq .total'`,
+  vigil sub ">" --report-subjects --wait 10s
+  vigil sub "orders.>" --translate "jq .total"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("stream") {
 				return nil

@@ -34,8 +34,8 @@ until the server's space for streams is full.
 
 The command can be repeated, and never changes an existing stream. It fails if that
 stream contradicts a flag, is only in memory, or removes messages when they are acked.`,
-		Example: `  vigil stream add ORDERS --subjects 'orders.>'
-  vigil stream add SHOP --subjects 'carts.*,payments.>' --max-age 7d --max-bytes 1GB`,
+		Example: `  vigil stream add ORDERS --subjects "orders.>"
+  vigil stream add SHOP --subjects "carts.*,payments.>" --max-age 7d --max-bytes 1GB`,
 		Args:    cobra.ExactArgs(1),
 		PreRunE: checkName,
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
@@ -87,14 +87,14 @@ func (f *addFlags) config(name string, hasReplicas bool) (publisher.StreamConfig
 // checkSubjects finds the mistakes for which a server's refusal has no remedy.
 func checkSubjects(subjects []string) error {
 	if len(subjects) == 0 {
-		return cli.Usagef("missing the subjects to store, such as --subjects 'orders.>'")
+		return cli.Usagef(`missing the subjects to store, such as --subjects "orders.>"`)
 	}
 	for i, s := range subjects {
 		if err := subject.CheckPattern(s); err != nil {
 			return cli.Usagef("--subjects: %v", err)
 		}
 		if subject.Overlap(s, jsapi.Prefix+">") {
-			return cli.Usagef("--subjects %q would also store the requests to JetStream; begin with a word, such as 'orders.>'", s)
+			return cli.Usagef(`--subjects %q would also store the requests to JetStream; begin with a word, such as "orders.>"`, s)
 		}
 		for _, earlier := range subjects[:i] {
 			if earlier != s && subject.Overlap(earlier, s) {

@@ -5,9 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"vigil/internal/lab/bench/worker"
@@ -62,8 +59,8 @@ func Run(name, roleName, url string, out io.Writer) error {
 	if play == nil {
 		return fmt.Errorf("client: unknown client %q or role %q", name, roleName)
 	}
-	ended := make(chan os.Signal, 1)
-	signal.Notify(ended, os.Interrupt, syscall.SIGTERM)
+	running, cancel := fault.UntilTerminated()
+	defer cancel()
 	l, err := worker.Listen()
 	if err != nil {
 		return fmt.Errorf("client: %s: control: %w", name, err)
@@ -75,6 +72,6 @@ func Run(name, roleName, url string, out io.Writer) error {
 	if err := p.serve(); err != nil {
 		return fmt.Errorf("client: %s: %w", name, err)
 	}
-	<-ended
+	<-running.Done()
 	return nil
 }
