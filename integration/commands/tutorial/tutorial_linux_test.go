@@ -45,7 +45,6 @@ func TestTutorial(t *testing.T) {
 		pub:    openTerminal(t, "terminal 3", env),
 	}
 	r.broker.run(r.page.next("sh")[0])
-	r.readme.next("sh") // other tests run the commands of its first block
 	r.killTheBroker()
 	r.freezeTheSubscriber()
 	r.crashWithoutFIN()
@@ -66,14 +65,19 @@ func environment(t *testing.T) []string {
 		"GOENV="+strings.TrimSpace(string(goEnv)), "GOPROXY=off", "GOSUMDB=off"))
 }
 
-// start types each command into the terminal that its comment names, and waits until the program is ready.
+// start types each command into the terminal of its program, and waits until the program is ready.
 func (r *reader) start(commands []string) {
 	r.t.Helper()
-	terminals := map[string]*terminal{"1": r.broker, "2": r.sub, "3": r.pub}
 	for _, command := range commands {
-		_, name, _ := strings.Cut(command, "# terminal ")
-		terminals[name].press(command + enter)
-		terminals[name].await("nats://127.0.0.1:4222")
+		term := r.broker
+		switch {
+		case strings.HasPrefix(command, "vigil sub "):
+			term = r.sub
+		case strings.HasPrefix(command, "vigil pub "):
+			term = r.pub
+		}
+		term.press(command + enter)
+		term.await("nats://127.0.0.1:4222")
 	}
 }
 
