@@ -6,8 +6,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -52,10 +50,10 @@ func serve(args []string) error {
 	if err := listen(dir+stateSocket, func(c net.Conn) { writeState(c, s) }); err != nil {
 		return err
 	}
-	terminated := make(chan os.Signal, 1)
-	signal.Notify(terminated, syscall.SIGTERM)
+	running, cancel := fault.UntilTerminated()
+	defer cancel()
 	fmt.Println(s.ClientURL())
-	<-terminated
+	<-running.Done()
 	s.LameDuckShutdown()
 	return nil
 }
