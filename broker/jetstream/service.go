@@ -25,6 +25,7 @@ type streamService struct {
 	// journalSize is JournalSize of [store.Config]. 0 selects a size that fits the disk.
 	journalSize int
 	diskGuard   diskGuard
+	fileWaits   fileWaits
 
 	accounts accountList
 
@@ -66,6 +67,7 @@ func NewFor(cfg Config, accounts []Account) broker.Participant {
 		calls: make(chan func(*session)), purges: make(chan string, maxPurges), stop: make(chan struct{})}
 	s.accounts.current.Store(newAccountSet(accounts, nil))
 	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: vfs.SpaceOf, log: log}
+	s.fileWaits = fileWaits{log: log, started: &s.served, stop: s.stop}
 	return s
 }
 
@@ -106,6 +108,7 @@ func (s *streamService) Join(access service.Access) error {
 	if s.memory, err = store.Open(store.Config{FS: vfs.Memory(), Volatile: true}); err != nil {
 		return fmt.Errorf("jetstream: %w", err)
 	}
+	s.fileWaits.failure.Store(nil) // an earlier start may have failed
 	first, err := s.newSession()
 	if err != nil {
 		return fmt.Errorf("jetstream: %w", err)
@@ -158,6 +161,9 @@ func (s *streamService) Health() service.Health {
 	}
 	if s.unreadable.Load() {
 		return service.Health{Problem: "the data of a stream cannot be read: see the log"}
+	}
+	if s.fileWaits.long.Load() > 0 {
+		return service.Health{Problem: "the store waits for a file that another program has open: see the log"}
 	}
 	if s.leftOut.Load() {
 		return service.Health{Problem: "a stored stream is not served: see the log"}

@@ -63,6 +63,9 @@ func (s *streamService) newSession() (*session, error) {
 	if err == nil {
 		err = sess.updateAccounts()
 	}
+	if err == nil {
+		err = s.fileWaits.err() // the stream with that file would stay stopped
+	}
 	if err != nil {
 		return nil, errors.Join(err, sess.close())
 	}

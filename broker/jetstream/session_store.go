@@ -19,11 +19,13 @@ func (s *session) open() error {
 	if _, err := os.Stat(path); s.service.cfg.MaxDisk < 0 && errors.Is(err, fs.ErrNotExist) {
 		return nil // there are no streams on disk, and none can be created
 	}
-	dir, err := vfs.Dir(path)
+	err := vfs.Waiter(s.service.fileWaits.begin).Do(func() (err error) {
+		s.dir, err = vfs.Dir(path)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	s.dir = dir
 	s.shared.allUsage.takeDisk = s.takeSpace
 	return s.openStore()
 }
@@ -39,6 +41,12 @@ func (s *session) openStore() error {
 // storeConfig returns the configuration of the store. Its files are smaller on a small disk.
 func (s *session) storeConfig() store.Config {
 	cfg := store.Config{FS: s.dir, Damaged: s.service.damaged, JournalSize: s.service.journalSize, Meter: s.shared.memory.Meter()}
+	if vfs.CanBeInUse {
+		cfg.FS = vfs.Waiting(s.dir, s.service.fileWaits.begin)
+	}
+	cfg.RemovalPostponed = func(err error) {
+		s.service.log.Info("another program has an unused file of the store open: it will be removed later", "error", err)
+	}
 	cfg.CompactionFailed = func(storedName string, err error) {
 		account, stream := splitStoredName(storedName)
 		s.service.log.Warn("cannot compact a file of a stream: its deleted messages still use disk space", "error", err, "stream", stream, "account", account)

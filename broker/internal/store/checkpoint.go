@@ -19,6 +19,7 @@ type checkpoint struct {
 	removedStreams []uint32      // IDs of streams whose files must be removed
 	garbage        []garbage     // other files to remove
 	journals       []uint64      // start positions of the journal files to remove, oldest first
+	journalsEnd    uint64        // the position at which the last of these files ends
 	// waiting has the changed streams of which prepare has no snapshot yet. unencoded has the blocks of
 	// subjects that it has not reached yet.
 	waiting   []*Stream
@@ -37,7 +38,7 @@ type savedStream struct {
 // returned true.
 func (s *Store) newCheckpoint() *checkpoint {
 	s.checkpointing.Store(true)
-	cp := &checkpoint{store: s, removedStreams: s.removedStreams, garbage: s.garbage, journals: append(s.olderFiles, s.fileStart)}
+	cp := &checkpoint{store: s, removedStreams: s.removedStreams, garbage: s.garbage, journals: append(s.olderFiles, s.fileStart), journalsEnd: s.position}
 	for _, st := range s.byID {
 		if st.changed {
 			cp.waiting = append(cp.waiting, st)
@@ -201,6 +202,7 @@ func (st *savedStream) save(fs vfs.FS) error {
 // clean removes the files that no stream uses any more.
 func (cp *checkpoint) clean() error {
 	fs := cp.store.cfg.FS
+	cp.removePostponed()
 	for _, g := range cp.garbage {
 		if cp.store.isOfUnreadable(g.file) { // its saved state may still refer to the file
 			continue
@@ -209,7 +211,7 @@ func (cp *checkpoint) clean() error {
 		if g.damaged {
 			err = fs.Rename(g.file, g.file+damagedSuffix)
 		} else {
-			err = fs.Remove(g.file)
+			err = cp.removeOrPostpone(g.file)
 		}
 		// The file may not exist. All messages of the segment may have been removed before the
 		// first chunk was written. Or the file was missing, and the stream was repaired.
@@ -226,6 +228,29 @@ func (cp *checkpoint) clean() error {
 		}
 	}
 	return fs.SyncDir("streams")
+}
+
+// removeOrPostpone removes an unused file. If another program has it open, it is left to the next checkpoint.
+func (cp *checkpoint) removeOrPostpone(name string) error {
+	s := cp.store
+	err := s.tryRemove(name)
+	if !errors.Is(err, vfs.ErrInUse) {
+		return err
+	}
+	s.checkpoints.postponed = append(s.checkpoints.postponed, name)
+	if s.cfg.RemovalPostponed != nil {
+		s.cfg.RemovalPostponed(err)
+	}
+	return nil
+}
+
+// removePostponed tries again to remove the files that earlier checkpoints have left.
+func (cp *checkpoint) removePostponed() {
+	s := cp.store
+	s.checkpoints.postponed = slices.DeleteFunc(s.checkpoints.postponed, func(name string) bool {
+		err := s.tryRemove(name)
+		return err == nil || errors.Is(err, os.ErrNotExist)
+	})
 }
 
 // damagedSuffix is added to the names of damaged files. They are kept for the operator. The store
@@ -255,14 +280,14 @@ func (cp *checkpoint) dropJournals() error {
 	if err := fs.SyncDir("journal"); err != nil {
 		return err
 	}
-	for _, start := range cp.journals {
+	for i, start := range cp.journals {
 		var err error
 		name, renamed := journalFile(start), false
 		if slices.Contains(cp.store.keptJournals, start) {
 			err = fs.Rename(name, name+damagedSuffix)
 		} else {
-			if !spare.Load() {
-				renamed = fs.Rename(name, spareJournal) == nil
+			if !spare.Load() && cp.fitsAsSpare(i) {
+				renamed = vfs.WithoutWaiting(fs).Rename(name, spareJournal) == nil
 			}
 			if !renamed {
 				err = fs.Remove(name)
@@ -279,6 +304,19 @@ func (cp *checkpoint) dropJournals() error {
 		}
 	}
 	return nil
+}
+
+// maxSpareSize limits the spare file, as a multiple of Config.JournalSize. A journal file grows for as long as a
+// checkpoint waits. As the spare file, it would never free this space.
+const maxSpareSize = 4
+
+// fitsAsSpare reports whether the file journals[i] is short enough to become the spare one.
+func (cp *checkpoint) fitsAsSpare(i int) bool {
+	end := cp.journalsEnd
+	if i+1 < len(cp.journals) {
+		end = cp.journals[i+1]
+	}
+	return end-cp.journals[i] <= maxSpareSize*uint64(cp.store.cfg.JournalSize)
 }
 
 // spareJournal is the name of an old journal file that is not needed any more. The next journal

@@ -62,7 +62,7 @@ func (s *Store) advanceCompaction() {
 			s.cancelCompaction()
 		case err != nil: // for example, the disk is full; the next deletion in a segment queues it again
 			s.cancelCompaction()
-			_ = s.cfg.FS.Remove(c.stream.file(c.fresh.fileNumber)) // a checkpoint may need the space
+			_ = s.tryRemove(c.stream.file(c.fresh.fileNumber)) // a checkpoint may need the space
 			s.reportCompactionError(c.stream, err)
 		case c.n == len(c.old):
 			s.compaction, s.compactionFailed = nil, false

@@ -64,5 +64,8 @@
 // A file that exists but cannot be read is not damaged. Its stream is unreadable until the next
 // Open: the store drops the stream's changes from then on, and keeps its files (unreadable.go).
 //
+// A file that another program has open is no error if the file system is a [vfs.Waiting]. Commits
+// continue while a checkpoint waits. The store does not wait for unused segments or the spare journal file.
+//
 // The files are described in docs/dev/STREAM-FORMAT.md. Package vfs has the file systems.
 package store

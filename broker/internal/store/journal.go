@@ -155,7 +155,7 @@ func (j *journalWriter) grow(frameEnd, zeroCount int64) {
 // open closes the current journal file and starts a new one with that name. It reuses the spare file, if there is one.
 func (j *journalWriter) open(fs vfs.FS, name string) error {
 	if j.hasSpare.Load() {
-		_ = fs.Rename(spareJournal, name) // if this fails, Open below creates a new file
+		_ = vfs.WithoutWaiting(fs).Rename(spareJournal, name) // if this fails, Open below creates a new file
 		j.hasSpare.Store(false)
 	}
 	if err := j.close(); err != nil {
@@ -177,7 +177,7 @@ func (j *journalWriter) open(fs vfs.FS, name string) error {
 // file to write the states.
 func (j *journalWriter) dropSpare(fs vfs.FS) {
 	if j.hasSpare.Load() {
-		_ = fs.Remove(spareJournal) // if this fails, the file remains as a spare one
+		_ = vfs.WithoutWaiting(fs).Remove(spareJournal) // if this fails, the file remains as a spare one
 		j.hasSpare.Store(false)
 	}
 }

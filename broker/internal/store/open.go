@@ -28,6 +28,7 @@ func Open(cfg Config) (*Store, error) {
 	// readKey must be first: with a wrong key, all checksums would be wrong.
 	for _, step := range []func() error{s.readKey, s.makeDirs, s.recover} {
 		if err := step(); err != nil {
+			_ = s.closeFiles() // on Windows, the next attempt could not remove them
 			return nil, fmt.Errorf("store: open: %w", err)
 		}
 	}
@@ -255,7 +256,7 @@ func (s *Store) removeLeftovers(st *Stream) error {
 				kept++
 				err = s.cfg.FS.Rename(st.file(n), st.file(n)+damagedSuffix)
 			} else {
-				err = s.cfg.FS.Remove(st.file(n))
+				err = st.removeLeftover(n)
 			}
 			if err != nil {
 				return err
@@ -265,6 +266,17 @@ func (s *Store) removeLeftovers(st *Stream) error {
 	if kept > 0 {
 		s.report(Damage{Stream: st.name, File: st.dir(), Text: fmt.Sprintf("files that may have lost messages are kept with the suffix %s (%d of them). Remove them if you do not need the messages", damagedSuffix, kept)})
 	}
+	return nil
+}
+
+// removeLeftover removes an unused segment file. If another program has it open, it is left to the next checkpoint.
+func (st *Stream) removeLeftover(number uint32) error {
+	err := st.store.tryRemove(st.file(number))
+	if !errors.Is(err, vfs.ErrInUse) {
+		return err
+	}
+	st.nextFile = max(st.nextFile, number+1) // a new segment must not get this file
+	st.store.discard(garbage{file: st.file(number)}, 0)
 	return nil
 }
 
@@ -283,7 +295,8 @@ func (s *Store) replay(committed uint64) error {
 		if "journal/"+name == spareJournal {
 			// After a power loss during a rename, this name and the name of a file in use can refer
 			// to the same file. If it were then used as the spare one, that file would be overwritten.
-			if err := s.cfg.FS.Remove(spareJournal); err != nil {
+			// If another program has it open, it stays unused until a checkpoint replaces it.
+			if err := s.tryRemove(spareJournal); err != nil && !errors.Is(err, vfs.ErrInUse) {
 				return err
 			}
 		}

@@ -32,21 +32,21 @@ func (l *deferred) run() {
 // completely or not at all.
 func TestPowerCuts(t *testing.T) {
 	for seed := range uint64(testenv.Pick(10, 120, 20000)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { cutPower(t, seed) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { cutPower(t, seed, func(d *disk) vfs.FS { return d }) })
 		if t.Failed() {
 			return
 		}
 	}
 }
 
-func cutPower(t *testing.T, seed uint64) {
+func cutPower(t *testing.T, seed uint64, mount func(*disk) vfs.FS) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	d := newDisk(r)
 	p := &player{t: t, rand: r, model: make(model)}
 	committed := p.model.clone()
 	for life := range 8 {
 		var background deferred
-		cfg := small(d)
+		cfg := small(mount(d))
 		cfg.Background = background.add
 		cfg.Damaged = func(d Damage) { t.Errorf("life %d: %v", life, d) }
 		s, err := Open(cfg)

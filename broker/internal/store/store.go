@@ -22,6 +22,9 @@ type Config struct {
 	// CompactionFailed is called if a compaction cannot write its file. The store still works. It is
 	// not called again until a compaction has succeeded. It can be nil.
 	CompactionFailed func(stream string, err error)
+	// RemovalPostponed is called if another program has an unused file open. Later checkpoints try again, and do not
+	// repeat the call. It runs in the goroutine of a checkpoint, and can be nil.
+	RemovalPostponed func(err error)
 	// Key is the key for the checksums of a new store, see docs/dev/STREAM-FORMAT.md. 0 selects a
 	// random key.
 	Key uint32
@@ -136,7 +139,15 @@ type Store struct {
 	keepsJournal atomic.Bool
 	// checkpointing is true from the creation of a checkpoint until it is done.
 	checkpointing atomic.Bool
-	checkpoints   sync.WaitGroup
+	checkpoints   checkpointRuns
+}
+
+// checkpointRuns is shared by the checkpoints, which run one at a time.
+type checkpointRuns struct {
+	sync.WaitGroup
+	// postponed has the unused files that another program had open. No saved state refers to them, so after a restart
+	// Open finds and removes them.
+	postponed []string
 }
 
 // garbage is a file that a checkpoint must remove. A damaged file is renamed instead.
@@ -238,6 +249,9 @@ func (s *Store) discard(g garbage, size int) {
 	s.garbageSize += size
 }
 
+// tryRemove removes a file, but does not wait if another program has it open.
+func (s *Store) tryRemove(name string) error { return vfs.WithoutWaiting(s.cfg.FS).Remove(name) }
+
 // Err returns the error that broke the store, or nil if the store works.
 func (s *Store) Err() error {
 	if err := s.commitErr(); err != nil {
@@ -276,6 +290,10 @@ func (s *Store) Close() error {
 	if err == nil {
 		s.checkpointAtClose()
 	}
+	return errors.Join(err, s.closeFiles())
+}
+
+func (s *Store) closeFiles() error {
 	s.closeLastFile()
-	return errors.Join(err, s.journal.close(), s.mark.close())
+	return errors.Join(s.journal.close(), s.mark.close())
 }

@@ -6,7 +6,8 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"syscall"
+
+	"vigil/internal/errno"
 )
 
 // A file that exists but cannot be opened or read is not damaged: its messages may be good. So the store must not
@@ -29,7 +30,7 @@ func (s *Store) Unreadable() []*Stream { return s.unreadableStreams }
 // isStoreWide reports whether an error is caused by the process or the file system, and not by one file. Such an error
 // breaks the store, which may work again when it is reopened.
 func isStoreWide(err error) bool {
-	return isOneOf(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EROFS)
+	return errno.IsExhausted(err) || errno.IsReadOnly(err)
 }
 
 // isUnreadable reports whether the error of a read means that a file may be good. A missing or short file is damaged.
@@ -40,11 +41,11 @@ func isUnreadable(err error) bool {
 // isInaccessible reports whether a change has failed because of the permissions or the type of a file, and not because
 // of the disk.
 func isInaccessible(err error) bool {
-	return isOneOf(err, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR, syscall.ELOOP)
+	return errors.Is(err, fs.ErrPermission) || errno.IsWrongFileType(err)
 }
 
 // isUnremovable is like isInaccessible, for the removal of a file.
-func isUnremovable(err error) bool { return isInaccessible(err) || errors.Is(err, syscall.ENOTEMPTY) }
+func isUnremovable(err error) bool { return isInaccessible(err) || errno.IsNotEmpty(err) }
 
 func isOneOf(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })

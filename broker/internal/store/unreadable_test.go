@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -56,8 +57,7 @@ func (b *blockedStore) checkpoint() {
 
 // restart opens the store again, as after the process was killed.
 func (b *blockedStore) restart() {
-	b.closeLastFile()
-	_, _ = b.journal.close(), b.mark.close()
+	_ = b.closeFiles()
 	b.Store = mustOpen(b.t, b.cfg)
 }
 
@@ -176,6 +176,9 @@ func TestUnreadableAtOpen(t *testing.T) {
 		"last file":   nil,
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "directory" && runtime.GOOS == "windows" {
+				t.Skip("needs Unix: Windows has the same error for a file in the place of a directory as for a missing directory")
+			}
 			b := newBlockedStore(t)
 			if st := b.Streams()["A"]; files == nil {
 				files = []string{st.file(st.nextFile - 1)}

@@ -57,25 +57,31 @@ func (d *Directory) Open(name string, create bool) (File, error) {
 	if create {
 		flags |= os.O_CREATE
 	}
+	return d.open(name, flags)
+}
+
+func (d *Directory) open(name string, flags int) (File, error) {
 	f, err := os.OpenFile(d.pathOf(name), flags, 0o600)
 	if err != nil {
-		return nil, err
+		return nil, markInUse(err)
 	}
 	return systemFile{f}, nil
 }
 
 // Rename implements [FS].
 func (d *Directory) Rename(from, to string) error {
-	return unlinkInPieces(d.pathOf(to), func() error { return os.Rename(d.pathOf(from), d.pathOf(to)) })
+	err := unlinkInPieces(d.pathOf(to), func() error { return os.Rename(d.pathOf(from), d.pathOf(to)) })
+	return markUnlinkInUse(err)
 }
 
 // Remove implements [FS].
 func (d *Directory) Remove(name string) error {
-	return unlinkInPieces(d.pathOf(name), func() error { return os.Remove(d.pathOf(name)) })
+	err := unlinkInPieces(d.pathOf(name), func() error { return os.Remove(d.pathOf(name)) })
+	return markUnlinkInUse(err)
 }
 
 // Mkdir implements [FS].
-func (d *Directory) Mkdir(name string) error { return os.MkdirAll(d.pathOf(name), 0o700) }
+func (d *Directory) Mkdir(name string) error { return markInUse(os.MkdirAll(d.pathOf(name), 0o700)) }
 
 // List implements [FS].
 func (d *Directory) List(dir string) ([]string, error) {
@@ -87,7 +93,7 @@ func (d *Directory) List(dir string) ([]string, error) {
 	for i, e := range entries {
 		names[i] = e.Name()
 	}
-	return names, err
+	return names, markInUse(err)
 }
 
 // SyncDir implements [FS].

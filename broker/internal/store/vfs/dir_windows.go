@@ -1,26 +1,36 @@
 package vfs
 
 import (
+	"errors"
 	"os"
-	"syscall"
+
+	"golang.org/x/sys/windows"
 )
 
-// lockFile opens a file that no other process can open until it is closed or this process ends.
+// lockedByte is far beyond the end of the file, because other programs cannot read a locked byte.
+func lockedByte() *windows.Overlapped { return &windows.Overlapped{OffsetHigh: 1} }
+
+// lockFile opens and locks a file. It fails if another process has locked it. The lock ends with unlockFile, or when
+// the process ends. A program that only reads the file does not prevent the lock.
 func lockFile(name string) (*os.File, error) {
-	path, err := syscall.UTF16PtrFromString(name)
-	if err != nil {
-		return nil, err
+	f, err := os.Open(name) // to create a file needs write access, which a reader may deny
+	if errors.Is(err, os.ErrNotExist) {
+		f, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	}
-	const shared = 0 // no other process may open the file
-	h, err := syscall.CreateFile(path, syscall.GENERIC_READ|syscall.GENERIC_WRITE, shared, nil,
-		syscall.OPEN_ALWAYS, syscall.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
-		return nil, err
+		return nil, markInUse(err)
 	}
-	return os.NewFile(uintptr(h), name), nil
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	if err := windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, lockedByte()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// unlockFile unlocks and closes a file. If it were only closed, Windows could keep the lock for some time.
+func unlockFile(f *os.File) error {
+	return errors.Join(windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, lockedByte()), f.Close())
 }
 
 // syncDir does nothing: NTFS journals changes of names.
 func syncDir(string) error { return nil }
-
-func unlockFile(f *os.File) error { return f.Close() }

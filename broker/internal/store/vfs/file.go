@@ -14,14 +14,26 @@ type OpenError struct{ error }
 // Unwrap returns the error of [FS.Open].
 func (e OpenError) Unwrap() error { return e.error }
 
-// OpenExisting opens an existing file. If that fails, the error is an OpenError, or os.ErrNotExist for
+// OpenExisting opens an existing file for reading. If that fails, the error is an OpenError, or os.ErrNotExist for
 // a missing file.
 func OpenExisting(fs FS, name string) (File, error) {
-	f, err := fs.Open(name, false)
+	f, err := openToRead(fs, name)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, OpenError{err}
 	}
 	return f, err
+}
+
+// readOpener is a file system that can read some files that it cannot open for writing.
+type readOpener interface {
+	openToRead(name string) (File, error)
+}
+
+func openToRead(fs FS, name string) (File, error) {
+	if r, ok := fs.(readOpener); ok {
+		return r.openToRead(name)
+	}
+	return fs.Open(name, false)
 }
 
 // ReadAt fills p from an existing file, from the offset off on.

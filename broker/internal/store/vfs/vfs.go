@@ -9,6 +9,8 @@
 // Clients wait for the sync of a commit, and that sync waits for all earlier work of the disk. So on Linux, this package
 // does long work in pieces: [SyncInPieces] and [Replace] sync a large file piece by piece, and a [Directory] frees the
 // space of a removed file in the same way. A commit then waits for one piece at most.
+//
+// On Windows, an operation can fail only because another program has the file open. [Waiting] repeats it.
 package vfs
 
 import "io"

@@ -1,0 +1,10 @@
+//go:build !windows
+
+package errno
+
+import "syscall"
+
+const (
+	readOnly = syscall.EROFS
+	notEmpty = syscall.ENOTEMPTY
+)
