@@ -2,7 +2,9 @@ package auth_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log"
 	"strings"
 
@@ -28,15 +30,15 @@ func ExampleMethod() {
 		return auth.Identity{Token: strings.TrimSpace(string(token)), Source: "/run/secrets/token"}, err
 	}
 	_, err := method(context.Background(), "")
-	fmt.Println(err)
+	fmt.Println("the token is missing:", errors.Is(err, fs.ErrNotExist))
 	// Output:
-	// open /run/secrets/token: no such file or directory
+	// the token is missing: true
 }
 
 // The CAs may be replaced while the client runs.
 func ExampleTLS() {
 	_, err := auth.TLS(auth.TLSFiles{CAs: []string{"/run/secrets/ca.pem"}}) // for subscriber.Config.TLS
-	fmt.Println(err)
+	fmt.Println("the file is missing:", errors.Is(err, fs.ErrNotExist))
 	// Output:
-	// auth: TLS: CAs: open /run/secrets/ca.pem: no such file or directory
+	// the file is missing: true
 }

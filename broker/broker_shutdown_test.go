@@ -112,7 +112,7 @@ func TestStartErrors(t *testing.T) {
 		cfg  Config
 		want string
 	}{
-		{Config{Port: port}, fmt.Sprintf("broker: listen: listen tcp 127.0.0.1:%d: bind: address already in use; is another broker running? choose another port, or -1 for any free one", port)},
+		{Config{Port: port}, fmt.Sprintf("broker: listen: %v; is another broker running? choose another port, or -1 for any free one", testenv.ListenError(t, port))},
 		{Config{Port: 65536}, "broker: port 65536: want 0 to 65535, or -1 for any free port"},
 		{Config{Port: -2}, "broker: port -2: want 0 to 65535, or -1 for any free port"},
 		{Config{MaxPayload: -1}, "broker: MaxPayload -1: want more than 0, or 0 for the default"},

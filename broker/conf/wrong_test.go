@@ -196,6 +196,7 @@ func TestWrongCertificates(t *testing.T) {
 func TestManualsFile(t *testing.T) {
 	t.Setenv("SHOP_PASSWORD", "sesame")
 	dir, _, _ := certificates(t)
+	dir = filepath.ToSlash(dir) // in double quotes, a backslash begins an escape
 	text, err := os.ReadFile("../../docs/broker/README.md")
 	if err != nil {
 		t.Fatal(err)

@@ -60,6 +60,7 @@ func TestServerPauseCostsNoMessage(t *testing.T) {
 
 // The same for a subscriber that reads a stream.
 func TestReplayOverAServerPause(t *testing.T) {
+	testenv.NeedSignals(t)
 	t.Parallel()
 	h := rig.NewStore(t, rig.OnLoopback)
 	l := rig.Listen(t, h, subscriber.Config{})

@@ -345,7 +345,7 @@ func TestMonitorPortTaken(t *testing.T) {
 	b, _ := startMonitored(t, broker.Config{})
 	taken := b.MonitorAddr().Port
 	_, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: taken})
-	want := fmt.Sprintf("broker: listen for monitoring: listen tcp 127.0.0.1:%d: bind: address already in use; choose another port, or -1 for any free one", taken)
+	want := fmt.Sprintf("broker: listen for monitoring: %v; choose another port, or -1 for any free one", testenv.ListenError(t, taken))
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}

@@ -139,6 +139,7 @@ type publishTimes struct{ from, to time.Time }
 // The process of a client is stopped for some seconds, as on a suspended laptop. Whatever happens to the connection
 // meanwhile, all missed messages are within the deaf windows that the client reports.
 func TestClientIsStopped(t *testing.T) {
+	testenv.NeedSignals(t)
 	t.Parallel()
 	meanwhile := map[string]func(t *testing.T, b *brokertest.Broker){
 		"the broker stays":               func(*testing.T, *brokertest.Broker) {},

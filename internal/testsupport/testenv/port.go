@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"fmt"
+	"net"
 	"testing"
 )
 
@@ -23,4 +24,16 @@ func Port(t testing.TB) int {
 func RefusingURL(t testing.TB) string {
 	t.Helper()
 	return fmt.Sprintf("nats://127.0.0.1:%d", Port(t))
+}
+
+// ListenError returns the error for a second listener on a port of 127.0.0.1. Its text depends on the system, and on
+// Windows also on the language.
+func ListenError(t testing.TB, takenPort int) error {
+	t.Helper()
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", takenPort))
+	if err == nil {
+		l.Close()
+		t.Fatalf("port %d is free", takenPort)
+	}
+	return err
 }
