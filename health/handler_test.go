@@ -184,6 +184,11 @@ func TestBrokerVanishes(t *testing.T) {
 	b.Crash(t)
 	vanished := time.Now()
 	events.Nth(t, connection.EventLost, 3)
+	series := []string{`{client="subscriber",name=""}`, `{client="publisher",name="a\"b"}`, `{client="guard",name=""}`}
+	// On a busy machine, one of these losses may be older than the crash, and that client has read a late PONG since.
+	for _, labels := range series {
+		p.await(labels+" has lost its connection", func() bool { return p.value("connected"+labels) == 0 })
+	}
 	if a := p.check("livez", http.StatusOK); a.Status != "ok" {
 		t.Errorf("livez would restart a program because the broker is down: %+v", a)
 	}
@@ -193,7 +198,6 @@ func TestBrokerVanishes(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 	}
-	series := []string{`{client="subscriber",name=""}`, `{client="publisher",name="a\"b"}`, `{client="guard",name=""}`}
 	for i, labels := range series {
 		if p.value("deaf_seconds_total"+labels) == 0 || p.value("deaf_for_seconds"+labels) == 0 || p.value("connected"+labels) != 0 {
 			t.Errorf("%s: does not show that it is deaf", labels)

@@ -146,8 +146,9 @@ func TestLoopbackResponderEnds(t *testing.T) {
 		t.Fatalf("with a responder: %v", err)
 	}
 	stop()
-	if _, ok := errors.AsType[*DeadError](Prober{Method: heartbeat.Within(500 * time.Millisecond)}.Watch(t.Context(), conn)); !ok {
-		t.Error("without a responder: no *DeadError")
+	err := Prober{Method: heartbeat.Within(500 * time.Millisecond)}.Watch(t.Context(), conn)
+	if _, ok := errors.AsType[*DeadError](err); !ok {
+		t.Errorf("without a responder: %v, want a *DeadError", err)
 	}
 }
 
