@@ -28,9 +28,11 @@ func TestRealSockets(t *testing.T) {
 	if err := errors.Join(peer.(*net.TCPConn).SetLinger(0), peer.Close(), l.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := conn.Read(make([]byte, 1)); !IsReset(err) || IsRefused(err) || IsUnreachable(err) {
-		t.Errorf("a reset connection: %v", err)
-	}
+	t.Run("reset", func(t *testing.T) { // a subtest, so that .ci/wine-faults can name it
+		if _, err := conn.Read(make([]byte, 1)); !IsReset(err) || IsRefused(err) || IsUnreachable(err) {
+			t.Errorf("a reset connection: %v", err)
+		}
+	})
 	if _, err := net.Dial("tcp", l.Addr().String()); !IsRefused(err) || IsReset(err) {
 		t.Errorf("no program listens: %v", err)
 	}
