@@ -31,11 +31,22 @@ func TestErrorNumbersAreComparedInOnePlace(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if comparison := errnoComparison.Find(source); comparison != nil && isBuiltOutsideLinux(t, file) {
+			if comparison := findComparison(string(source)); comparison != "" && isBuiltOutsideLinux(t, file) {
 				t.Errorf("%s has %q: use package internal/errno", file, comparison)
 			}
 		}
 	}
+}
+
+// findComparison returns the first line that matches errnoComparison, or "". That pattern is too slow for all lines.
+func findComparison(source string) string {
+	for line := range strings.Lines(source) {
+		mayMatch := strings.Contains(line, "syscall.") || strings.Contains(line, "unix.") || strings.Contains(line, "windows.")
+		if mayMatch && errnoComparison.MatchString(line) {
+			return strings.TrimSpace(line)
+		}
+	}
+	return ""
 }
 
 func isBuiltOutsideLinux(t *testing.T, file string) bool {
