@@ -121,7 +121,7 @@ func (r *localReader) attach(origin *streamSources) {
 	if start.OptStartTime != nil {
 		r.next = origin.stored.SeqAt(clock.Nanoseconds(*start.OptStartTime))
 	}
-	if !origin.stream.isUnreadable() { // otherwise, the search may have missed messages
+	if !origin.stream.isUnreadable() && !origin.stored.StoreFailed() { // otherwise, the search may have missed messages
 		r.skipTo(max(r.next, 1) - 1)
 	}
 }
@@ -215,6 +215,9 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 		}
 		r.next = max(r.next, origin.State().First)
 		m, found, next := origin.Next(r.next, r.filter, budget)
+		if origin.StoreFailed() { // a stream in memory would keep the gap
+			return false, api.ErrUnavailable
+		}
 		if !found { // the search has taken a whole step, or has reached the end
 			r.next = next
 			return next <= origin.State().Last, nil

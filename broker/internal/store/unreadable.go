@@ -23,6 +23,10 @@ import (
 // methods may be wrong, and its changes are not stored. Only [Store.Remove] still works.
 func (st *Stream) Err() error { return st.err }
 
+// StoreFailed reports whether the use of a segment has broken the store, as when the process has too many open files.
+// Reads may then miss messages that exist. A reader that continues after the next Open must keep its position.
+func (st *Stream) StoreFailed() bool { return st.store.err != nil && !st.store.cfg.Volatile }
+
 // Unreadable returns the streams that have an error, see [Stream.Err]. A stream has no name if Open could not read its
 // state. The caller must not change the slice.
 func (s *Store) Unreadable() []*Stream { return s.unreadableStreams }

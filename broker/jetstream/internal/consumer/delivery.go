@@ -75,6 +75,7 @@ const (
 	messageFound
 	notYet          // DeliverPending must try again at retryTime
 	ackLimitReached // max_ack_pending is reached
+	storeFailed     // the read may have missed messages; the consumer continues when the store is open again
 )
 
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
@@ -90,6 +91,9 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 		isQueued := d != nil && d.queued
 		if isQueued {
 			*m, ok = c.env.Messages.Get(seq)
+			if c.env.Messages.StoreFailed() {
+				return nil, storeFailed
+			}
 			if ok {
 				return m, messageFound
 			}
@@ -107,6 +111,9 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 			return nil, notYet
 		}
 		*m, ok = c.env.Messages.Get(c.selected[0])
+		if c.env.Messages.StoreFailed() {
+			return nil, storeFailed
+		}
 		if ok {
 			return c.applyReplayPolicy(m)
 		}
@@ -117,6 +124,9 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 	}
 	c.skipToUpcoming()
 	ok, next := c.env.Messages.ReadNext(m, c.nextSeq, c.Filter, budget)
+	if c.env.Messages.StoreFailed() {
+		return nil, storeFailed
+	}
 	if ok {
 		c.nextSeq = m.Seq
 		return c.applyReplayPolicy(m)
