@@ -36,7 +36,7 @@ func TestPausedServerGetsTheDataOfAClientThatHasEnded(t *testing.T) {
 	client, server := s.login(t, p)
 	inBackground(func() { countLines(client, "") })
 	p.events.Next(t, connection.EventLost)
-	const count = 200 // more than the server's socket takes
+	const count = 120 // more than the server's socket takes, but the proxy's takes the rest: 128 KiB on macOS
 	testenv.Must(t, client.Send(strings.Repeat(pub("a", 1000), count)))
 	testenv.Must(t, client.Conn.(*net.TCPConn).CloseWrite())
 	p.awaitClients(t, 0)
