@@ -7,6 +7,8 @@
 //	VIGIL_TEST=long go test -tags slow -v ./integration/truereports/randomfaults -seeds 17                one, with all events
 //	VIGIL_TEST=long go test -tags slow -v ./integration/truereports/randomfaults -seeds 17 -faults 0,2    only its first and third fault
 //
+// A full run repeats 20 schedules without TCP_INFO. To run chosen seeds in that way, set VIGIL_TEST_LIKE_GVISOR=yes.
+//
 // A schedule has the load and two or three faults, one after the other. The seed fixes the schedule, but neither the timing
 // nor the servers that the clients choose. So repeat a failed seed with -count. The rules depend on real time, and need a
 // quiet machine. Goroutines that are left over fail the package, after all seeds.

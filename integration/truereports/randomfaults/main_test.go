@@ -3,6 +3,7 @@
 package randomfaults
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -16,7 +17,7 @@ import (
 )
 
 var (
-	seedsFlag  = flag.String("seeds", "1-200", "the seeds of the schedules, such as 3,17,20-30")
+	seedsFlag  = flag.String("seeds", "", "the seeds of the schedules, such as 3,17,20-30")
 	faultsFlag = flag.String("faults", "0-2", "the faults of each schedule that are applied, counted from 0")
 )
 
@@ -24,7 +25,12 @@ func TestMain(m *testing.M) { cluster.Main(m, 4) }
 
 func TestRandomFaults(t *testing.T) {
 	testenv.NeedLong(t)
-	for _, seed := range parseNumbers(t, *seedsFlag) {
+	seeds, env := "1-200", "VIGIL_TEST=long"
+	if testenv.IsLikeGVisor() {
+		seeds = "1-20"
+		env += " VIGIL_TEST_LIKE_GVISOR=yes"
+	}
+	for _, seed := range parseNumbers(t, cmp.Or(*seedsFlag, seeds)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			s := newSchedule(uint64(seed), cluster.Size)
@@ -39,7 +45,7 @@ func TestRandomFaults(t *testing.T) {
 				report(t, p.kind, checkPublisher(h, p))
 			}
 			if t.Failed() {
-				t.Logf("repeat with: VIGIL_TEST=long go test -tags slow ./integration/truereports/randomfaults -seeds %d -faults %s", seed, *faultsFlag)
+				t.Logf("repeat with: %s go test -tags slow ./integration/truereports/randomfaults -seeds %d -faults %s", env, seed, *faultsFlag)
 			}
 		})
 	}
