@@ -205,3 +205,16 @@ func TestCloseAfterAFailedLoginCountsTheBuffer(t *testing.T) {
 		t.Errorf("the event does not count 5 messages: %v", e)
 	}
 }
+
+// The connection is not stale yet, so no search has dialled the server.
+func TestCloseWaitsInAPauseBeforeTheLoss(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	nc, _, _ := owingPong(t, false)
+	publish(t, nc, 1, 1)
+	began := time.Now()
+	nc.Close()
+	if waited := time.Since(began); waited < liveness.MaxCloseWait {
+		t.Errorf("Close has returned after %v", waited)
+	}
+}

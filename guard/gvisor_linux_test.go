@@ -18,5 +18,6 @@ func TestLikeGVisor(t *testing.T) {
 
 func TestPauseLikeGVisor(t *testing.T) {
 	testenv.RunLikeGVisor(t, "TestPausedServerOfCluster", "TestPausedServerReadsLater",
-		"TestCloseSendsHeldMessages", "TestSetPausedWaitKeepsTheOnlyServer", "TestResetEndsPausedWait")
+		"TestCloseSendsHeldMessages", "TestSetPausedWaitKeepsTheOnlyServer", "TestResetEndsPausedWait",
+		"TestCloseWaitsInAPauseBeforeTheLoss")
 }

@@ -33,6 +33,7 @@ type Dials struct {
 
 	result     DialResult
 	acceptedAt time.Time
+	dialedAt   time.Time // of the last Begin
 	deadline   time.Time // of the dial in progress, or zero
 }
 
@@ -42,14 +43,17 @@ func (d *Dials) Result() DialResult { return d.result }
 // IsDialing reports whether the dial of Begin has no result yet.
 func (d *Dials) IsDialing() bool { return !d.deadline.IsZero() }
 
-// Begin records a dial that must connect before deadline.
-func (d *Dials) Begin(deadline time.Time) { d.deadline = deadline }
+// Begin records a dial that must connect within timeout.
+func (d *Dials) Begin(now time.Time, timeout time.Duration) {
+	d.dialedAt = now
+	d.deadline = now.Add(timeout)
+}
 
 // Update records when the host has last accepted a connection, from any dial.
 func (d *Dials) Update(now, acceptedAt time.Time) {
-	isNew := acceptedAt.After(d.acceptedAt) && !acceptedAt.Before(d.Since)
+	isCurrent := !acceptedAt.Before(d.Since) && !acceptedAt.Before(d.dialedAt) // a coarse clock makes the times equal
 	switch {
-	case isNew && d.result != NotAccepted:
+	case isCurrent && d.result != NotAccepted:
 		d.result = Accepted
 		d.acceptedAt = acceptedAt
 		d.deadline = time.Time{}

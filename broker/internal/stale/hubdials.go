@@ -57,7 +57,7 @@ func (h *HubDials) Run(ctx context.Context) {
 func (h *HubDials) beginIfDue(now, lastRead time.Time) (mustDial bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	isNewSilence := lastRead.After(h.dials.Since)
+	isNewSilence := !lastRead.Before(h.dials.Since)
 	if isNewSilence {
 		h.dials = failover.Dials{Since: now}
 	}
@@ -65,7 +65,7 @@ func (h *HubDials) beginIfDue(now, lastRead time.Time) (mustDial bool) {
 	if !isNewSilence && !h.dials.IsDue(now) {
 		return false
 	}
-	h.dials.Begin(now.Add(failover.DialTimeout))
+	h.dials.Begin(now, failover.DialTimeout)
 	return true
 }
 
@@ -98,7 +98,7 @@ func (h *HubDials) Result(silentSince time.Time) failover.DialResult {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if silentSince.After(h.dials.Since) {
+	if !silentSince.Before(h.dials.Since) {
 		return failover.NoResult
 	}
 	h.dials.Update(time.Now(), h.acceptedAt)

@@ -63,11 +63,10 @@ func (m *Machine) reportDialResult(r failover.DialResult) {
 }
 
 func (m *Machine) dialOwnServer(timeout time.Duration) {
-	deadline := m.now.Add(timeout)
 	if m.usesDials() {
-		m.own.dials.Begin(deadline)
+		m.own.dials.Begin(m.now, timeout)
 	}
-	m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: deadline})
+	m.do(Action{Kind: Recheck, Loss: m.outage.loss, At: m.now.Add(timeout)})
 }
 
 // closeStaleOrWake closes the stale line. If only an old dial shows a pause, it dials once more

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"net"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -48,9 +47,6 @@ func TestPausedServerGetsTheDataOfAClientThatHasEnded(t *testing.T) {
 
 // The pause outlasts the session. The PONGs for the proxy's PINGs must not cause a reset, which would discard the message.
 func TestLongPauseAfterAClientHasEnded(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("only TCP_INFO shows that a server is paused")
-	}
 	testenv.NeedAll(t)
 	t.Parallel()
 	s := startFake(t, plainInfo, nil)

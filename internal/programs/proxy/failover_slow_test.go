@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"regexp"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -151,10 +150,11 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	a, b := natstest.Start(t), natstest.Start(t)
 	b.RefuseConnects(t)        // so that the client begins at a
 	var decisions atomic.Int64 // since the other server has answered
-	var hasBegunToLeave atomic.Bool
+	var hasEvidence, hasBegunToLeave atomic.Bool
 	onStep := func(e lines.Event, actions []lines.Action) {
+		hasEvidence.Store(e.Facts.TCP.Known || !e.Facts.AcceptedAt.IsZero())
 		for _, a := range actions {
-			if a.Kind == lines.Recheck || a.Kind == lines.CloseOwn {
+			if a.Kind == lines.Recheck && !e.Facts.NeedsDials || a.Kind == lines.CloseOwn {
 				hasBegunToLeave.Store(true)
 			}
 		}
@@ -172,14 +172,13 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	a.AcceptAndSayNothing(t)
 	p.events.Next(t, connection.EventLost)
 	p.awaitReady(t, http.StatusServiceUnavailable, "stale connection")
-	if runtime.GOOS == "linux" { // only its kernel shows that a server is paused
-		b.Heal(t)
-		testenv.Eventually(t, "the decisions after an answer of the other server", func() bool {
-			return decisions.Load() >= 5 || hasBegunToLeave.Load() // one every liveness.PollInterval
-		})
-		if hasBegunToLeave.Load() {
-			t.Fatal("the proxy does not wait for the paused server")
-		}
+	testenv.Eventually(t, "the evidence of a pause", hasEvidence.Load)
+	b.Heal(t)
+	testenv.Eventually(t, "the decisions after an answer of the other server", func() bool {
+		return decisions.Load() >= 10 || hasBegunToLeave.Load() // one every liveness.PollInterval
+	})
+	if hasBegunToLeave.Load() {
+		t.Fatal("the proxy does not wait for the paused server")
 	}
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)
