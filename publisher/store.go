@@ -112,7 +112,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 // errNoStreamFor returns the error of Store for a subject without a stream. If why is set, JetStream did not answer, so
 // a stream may exist after all.
 func errNoStreamFor(subject string, why error) error {
-	err := fmt.Errorf("publisher: store %s: %w; add one, for example: vigil stream add NAME --subjects '%s'", subject, ErrNoStream, subject)
+	err := fmt.Errorf("publisher: store %s: %w; add one, for example: vigil stream add NAME --subjects %q", subject, ErrNoStream, subject)
 	if why != nil {
 		return fmt.Errorf("%w. If the stream exists: %w", err, why)
 	}

@@ -112,12 +112,12 @@ func TestPubAndSubNameTheRemedy(t *testing.T) {
 		createStream(t, js, jetstream.StreamConfig{Name: "small", MaxMsgs: 2, Discard: jetstream.DiscardNew})
 		run(t, 0, "pub", url, "orders.1", "x", "-J")
 		wantFailures(t, 1, url, map[string]string{
-			"pub -J none x":               "vigil stream add NAME --subjects 'none'",
-			"pub -J plain x --count 0":    "vigil stream add NAME --subjects 'plain'",
+			"pub -J none x":               `vigil stream add NAME --subjects "none"`,
+			"pub -J plain x --count 0":    `vigil stream add NAME --subjects "plain"`,
 			"pub -J some.{n} x --count 2": "vigil stream add",
 			"pub -J small x --count 0":    "is full",
 
-			"sub none --all":    "vigil stream add NAME --subjects 'none'",
+			"sub none --all":    `vigil stream add NAME --subjects "none"`,
 			"sub --stream NONE": "vigil stream ls",
 			"sub some.* --all":  "with --stream ORDERS",
 			"sub > --all":       "choose one with --stream",

@@ -83,7 +83,7 @@ func (s *Source) searchStream(ctx context.Context, caller Caller) (name string, 
 	}
 	switch len(names.Streams) {
 	case 0:
-		return "", fmt.Errorf("%w; add one, for example: vigil stream add NAME --subjects '%s'",
+		return "", fmt.Errorf("%w; add one, for example: vigil stream add NAME --subjects %q",
 			connection.ErrNoStream, s.Subject)
 	case 1:
 		return names.Streams[0], nil
