@@ -179,7 +179,7 @@ func (p *Process) Kill() {
 // Terminate sends SIGTERM to the child and does not wait: see Done. On Windows it has the same effect,
 // but only on a child that has called ExitWithParent.
 func (p *Process) Terminate() error {
-	if err := p.terminate(); err != nil {
+	if err := terminate(p.cmd.Process, p.lifeline); err != nil {
 		return fmt.Errorf("fault: terminate process %d: %w", p.PID(), err)
 	}
 	return nil

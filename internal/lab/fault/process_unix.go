@@ -3,10 +3,11 @@
 package fault
 
 import (
+	"io"
 	"os"
 	"syscall"
 )
 
-func (p *Process) terminate() error { return p.cmd.Process.Signal(syscall.SIGTERM) }
+func terminate(p *os.Process, _ io.Writer) error { return p.Signal(syscall.SIGTERM) }
 
 func thaw(p *os.Process) error { return p.Signal(syscall.SIGCONT) }

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"errors"
+	"io"
 	"os"
 	"syscall"
 )
@@ -14,8 +15,8 @@ func childAttributes() *syscall.SysProcAttr {
 // errWindows is the reason why a signal cannot be sent.
 var errWindows = errors.New("Windows has no such signal")
 
-func (p *Process) terminate() error {
-	_, err := p.lifeline.Write([]byte{0})
+func terminate(_ *os.Process, lifeline io.Writer) error {
+	_, err := lifeline.Write([]byte{0})
 	return err
 }
 
