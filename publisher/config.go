@@ -175,6 +175,8 @@ type Config struct {
 	// reads the state of TCP. If you wrap the connection, give the wrapper a method NetConn() net.Conn, as *tls.Conn
 	// has. Otherwise Status().TCP.Known is false: the client then cannot distinguish a paused broker from a lost
 	// host, and on a slow network its PINGs may wait too long in the kernel.
+	//
+	// Without TCP_INFO, Close may connect once to the peer of a late TCP connection without Dial, to detect a pause.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 

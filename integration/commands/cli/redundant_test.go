@@ -102,7 +102,7 @@ func TestRedundantWithQueueGroup(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
 		"--redundant and --queue exclude each other": {"sub", "a", "--redundant", "--queue", "workers"},
-		`--redundant needs --queue ""`:               {"reply", "a", "--echo", "--redundant"},
+		`--redundant needs --queue=`:                 {"reply", "a", "--echo", "--redundant"},
 	} {
 		_, stderr := run(t, 2, args...)
 		if !strings.Contains(stderr, want) || !strings.Contains(stderr, "a message goes to only one member of a queue group, so a second server has no copy") {

@@ -22,7 +22,12 @@ type dials struct {
 	lastUntil time.Time           // when the wait for the INFO of the last dial ends, or zero
 }
 
-func (m *Machine) usesDials() bool { return m.facts.NeedsDials && m.facts.RecheckWait > 0 }
+// usesDials is true with TCP_INFO only in a wait that the user has set. Dials then replace missing
+// keep-alives, because a power loss would cost that whole wait.
+func (m *Machine) usesDials() bool {
+	f := &m.facts
+	return f.NeedsDials && f.RecheckWait > 0 && (!f.TCP.Known || f.PausedWait.IsSet)
+}
 
 // updateDials updates the result for a stale line, and keeps its evidence recent.
 func (m *Machine) updateDials() {

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 type DialLog struct {
 	acceptedAt     atomic.Pointer[time.Time]
 	result         atomic.Uint32
+	ofClose        atomic.Uint32 // apart from result, so that it cannot turn a reset into a half-close
 	lacksKeepAlive atomic.Bool
 }
 
@@ -25,7 +27,10 @@ func (l *DialLog) Record(old, nc net.Conn) {
 }
 
 // RecordAccepted records that the host has just accepted a connection.
-func (l *DialLog) RecordAccepted() { l.acceptedAt.Store(new(time.Now())) }
+func (l *DialLog) RecordAccepted() {
+	now := time.Now()
+	l.acceptedAt.Store(&now)
+}
 
 // AcceptedAt returns the time of the last RecordAccepted, or zero.
 func (l *DialLog) AcceptedAt() time.Time {
@@ -41,15 +46,23 @@ func (l *DialLog) SetResult(r failover.DialResult) { l.result.Store(uint32(r)) }
 // Result returns the value of SetResult.
 func (l *DialLog) Result() failover.DialResult { return failover.DialResult(l.result.Load()) }
 
-// dial sets the result with a connection of its own, on which it sends nothing.
-func (l *DialLog) dial(old net.Conn, timeout time.Duration) {
+// resultForClose returns the result. If there is none, the first call makes a connection, on which it sends nothing.
+func (l *DialLog) resultForClose(old net.Conn, timeout time.Duration) failover.DialResult {
+	result := cmp.Or(l.Result(), failover.DialResult(l.ofClose.Load()))
+	if result == failover.NoResult {
+		result = dialOnce(old, timeout)
+		l.ofClose.Store(uint32(result))
+	}
+	return result
+}
+
+func dialOnce(old net.Conn, timeout time.Duration) failover.DialResult {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	nc, err := failover.DialPeer(ctx, old)
 	if err != nil {
-		l.SetResult(failover.NotAccepted)
-		return
+		return failover.NotAccepted
 	}
 	nc.Close()
-	l.SetResult(failover.Accepted)
+	return failover.Accepted
 }

@@ -97,10 +97,7 @@ func DialForClose(nc net.Conn, a *Activity, state Closing) failover.DialResult {
 	if state.TCP.Known || !NeedsDials(nc, a) || !state.IsLate(time.Now()) {
 		return failover.NoResult
 	}
-	if a.Dials.Result() == failover.NoResult {
-		a.Dials.dial(nc, state.RTT+latePong)
-	}
-	return a.Dials.Result()
+	return a.Dials.resultForClose(nc, state.RTT+latePong)
 }
 
 // halfClosed is a connection that its reader and its writer have lost.

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -16,9 +15,6 @@ import (
 )
 
 func TestPausedServerThatWasLeftGetsAllMessages(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("no half-close")
-	}
 	t.Parallel()
 	ca := pki.New(t)
 	certificate := ca.Server("127.0.0.1")

@@ -32,7 +32,13 @@ func RunLikeGVisor(t *testing.T, tests ...string) {
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^("+strings.Join(tests, "|")+")$", "-test.v")
 	cmd.Env = append(os.Environ(), likeGVisorEnv+"=yes")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, name := range tests {
+		if !strings.Contains(string(out), "=== RUN   "+name+"\n") {
+			t.Errorf("%s has not run:\n%s", name, out)
+		}
 	}
 }

@@ -78,7 +78,7 @@ In a Unix shell:
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, `key:value`; may be repeated")
 	flags.StringVarP(&f.queue, "queue", "q", replyQueue, "queue `group` to join, so that one member answers each request; --queue= is no group")
-	flags.BoolVar(&f.redundant, "redundant", false, `subscribe at two servers of a cluster, and miss no request if one of them fails; needs --queue ""`)
+	flags.BoolVar(&f.redundant, "redundant", false, `subscribe at two servers of a cluster, and miss no request if one of them fails; needs --queue=`)
 	f.RegisterNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many requests; 0 is no limit")
 	flags.Var(cli.Time(&f.sleep, 0), "sleep", "wait before each reply, for a random time up to this one")
@@ -111,7 +111,7 @@ func (f *replyFlags) run(ctx context.Context, pattern string, args []string) err
 	case strings.ContainsAny(f.queue, " \t\r\n"):
 		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
 	case f.redundant && f.queue != "":
-		return cli.Usagef(`--redundant needs --queue "", or the command joins the queue group %q: %s`, f.queue, noCopyInQueueGroup)
+		return cli.Usagef(`--redundant needs --queue= (no name), or the command joins the queue group %q: %s`, f.queue, noCopyInQueueGroup)
 	}
 	conn, err := f.Connector()
 	if err != nil {
