@@ -8,11 +8,15 @@ const (
 	wsaEMFILE       syscall.Errno = 10024
 	wsaEMSGSIZE     syscall.Errno = 10040
 	wsaEADDRINUSE   syscall.Errno = 10048
+	wsaENETDOWN     syscall.Errno = 10050
+	wsaENETUNREACH  syscall.Errno = 10051
 	wsaENETRESET    syscall.Errno = 10052
 	wsaECONNABORTED syscall.Errno = 10053
 	wsaECONNRESET   syscall.Errno = 10054
+	wsaENOBUFS      syscall.Errno = 10055
 	wsaESHUTDOWN    syscall.Errno = 10058
 	wsaECONNREFUSED syscall.Errno = 10061
+	wsaEHOSTDOWN    syscall.Errno = 10064
 	wsaEHOSTUNREACH syscall.Errno = 10065
 )
 
@@ -40,6 +44,8 @@ func IsTemporaryAccept(err error) bool {
 // datagram has arrived, or the network or a buffer is not available for a moment. Windows also reports a datagram that
 // is too long.
 func IsTemporaryUDP(err error) bool {
-	return isOneOf(err, syscall.ECONNREFUSED, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EHOSTDOWN, syscall.ENETDOWN,
-		syscall.ENOBUFS, wsaEMSGSIZE, wsaENETRESET, wsaECONNRESET, wsaEHOSTUNREACH)
+	return isOneOf(err,
+		syscall.ECONNREFUSED, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EHOSTDOWN, syscall.ENETDOWN, syscall.ENOBUFS,
+		wsaECONNREFUSED, wsaEHOSTUNREACH, wsaENETUNREACH, wsaEHOSTDOWN, wsaENETDOWN, wsaENOBUFS,
+		wsaECONNRESET, wsaENETRESET, wsaEMSGSIZE)
 }
