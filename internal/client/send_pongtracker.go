@@ -102,7 +102,7 @@ func (t *pongTracker) handlePong(now time.Time, received int64) waitingPing {
 	t.ponged = p.before
 	t.confirm(p.before)
 	t.acceptedSize = max(t.acceptedSize, p.longestLine.size)
-	t.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: received}
+	t.pongs = liveness.NewPongTimes(p.sent, now, received)
 	t.answered.Add(p.sent, now)
 	t.path.AddPong(p.sent, now)
 	if len(t.answers) < maxAnswers {

@@ -39,6 +39,16 @@ func TestBytesPerPing(t *testing.T) {
 	}
 }
 
+func TestRTTWithACoarseClock(t *testing.T) {
+	var l pongTracker
+	now := time.Now()
+	l.addPing(now, nil)
+	l.handlePong(now, 0)
+	if l.pongs.RTT <= 0 {
+		t.Errorf("the RTT is %v, as if no PONG had arrived", l.pongs.RTT)
+	}
+}
+
 func TestPongTracker(t *testing.T) {
 	var l pongTracker
 	now := time.Now()

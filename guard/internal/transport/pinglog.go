@@ -147,11 +147,7 @@ func (l *pingLog) markAnsweredLocked(p *ping, a *liveness.Activity, now time.Tim
 		p.sent = heard
 	}
 	l.confirmedBytes = p.end
-	l.lastPong = liveness.PongTimes{
-		PingSent: p.sent,
-		RTT:      now.Sub(p.sent),
-		Received: a.Received.Load(),
-	}
+	l.lastPong = liveness.NewPongTimes(p.sent, now, a.Received.Load())
 	l.answers.Add(p.requested, now)
 	l.newAnswers = append(l.newAnswers, liveness.Answer{Sent: p.sent, At: now})
 	return true

@@ -46,7 +46,7 @@ func (l *DialLog) SetResult(r failover.DialResult) { l.result.Store(uint32(r)) }
 // Result returns the value of SetResult.
 func (l *DialLog) Result() failover.DialResult { return failover.DialResult(l.result.Load()) }
 
-// resultForClose returns the result. If there is none, the first call makes a connection, on which it sends nothing.
+// resultForClose returns the result. Without one, the first call makes a connection, on which it sends nothing.
 func (l *DialLog) resultForClose(old net.Conn, timeout time.Duration) failover.DialResult {
 	result := cmp.Or(l.Result(), failover.DialResult(l.ofClose.Load()))
 	if result == failover.NoResult {

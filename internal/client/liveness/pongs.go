@@ -12,6 +12,12 @@ type PongTimes struct {
 	Received int64         // bytes received when the PONG arrived, as Activity.Received counts
 }
 
+// NewPongTimes returns the times of a PONG that arrives at now. An RTT of 0 means that no PONG has arrived, so it is at
+// least 1 ns: a whole round trip fits between two ticks of Windows's clock.
+func NewPongTimes(pingSent, now time.Time, received int64) PongTimes {
+	return PongTimes{PingSent: pingSent, RTT: max(now.Sub(pingSent), time.Nanosecond), Received: received}
+}
+
 // suspendSlack is the inaccuracy of Suspended, which reads two clocks, one after the other.
 const suspendSlack = 100 * time.Millisecond
 
