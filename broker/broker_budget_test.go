@@ -34,19 +34,28 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 			t.Errorf("%s: %d bytes are charged, %d in all, want %d to %d", at, share, heldByAll(b), least, most)
 		}
 	}
+	// Without a poller, the buffer of a PONG is charged until its write has returned.
+	awaitWritten := func() {
+		testenv.Eventually(t, "an empty write queue", func() bool { return c.Out.PendingBytes() == 0 })
+	}
+	flush := func(text string) {
+		rawFlush(t, conn, text)
+		awaitWritten()
+	}
+	awaitWritten()
 	const routeCost = 250 // in bytes, as package delivery estimates it
 	expect("nothing", 0, 0)
-	rawFlush(t, conn, "SUB a.b.c 1\r\n")
+	flush("SUB a.b.c 1\r\n")
 	one := c.Memory.Held()
 	expect("a subscription", 220, 440)
-	rawFlush(t, conn, "SUB a.b.c 2\r\nSUB a.b.c 2\r\n")
+	flush("SUB a.b.c 2\r\nSUB a.b.c 2\r\n")
 	expect("two", 2*one, 2*one)
-	rawFlush(t, conn, "UNSUB 2\r\n")
+	flush("UNSUB 2\r\n")
 	expect("one again", one, one)
-	rawFlush(t, conn, "PUB b.c 0\r\n\r\n")
+	flush("PUB b.c 0\r\n\r\n")
 	expect("a route", one+routeCost, one+2*routeCost)
 	route := c.Memory.Held() - one
-	rawFlush(t, conn, "UNSUB 1\r\n")
+	flush("UNSUB 1\r\n")
 	expect("none", route, route)
 	if _, err := io.WriteString(conn, "PUB x 1000000\r\n"+strings.Repeat("x", 70_000)); err != nil {
 		t.Fatal(err)
@@ -56,7 +65,7 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 		runtime.Gosched()
 	}
 	expect("an unfinished message", 70_000, 300_000)
-	rawFlush(t, conn, strings.Repeat("x", 930_000)+"\r\n")
+	flush(strings.Repeat("x", 930_000)+"\r\n")
 	if now, peak := b.MemoryHeld(); now != c.Memory.Held() || peak < 70_000 {
 		t.Errorf("MemoryHeld returns %d bytes, peak %d; %d are charged", now, peak, c.Memory.Held())
 	}
