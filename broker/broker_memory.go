@@ -15,6 +15,8 @@ const (
 	// minReturn is the smallest amount of freed memory, in bytes, for which ManageMemory starts
 	// a garbage collection.
 	minReturn = 32 << 20
+	// minRestReturn replaces minReturn for the rest of a fall that has paused.
+	minRestReturn = minReturn / 8
 	// connectionCost is the approximate memory of an idle connection, in bytes.
 	connectionCost = 8 << 10
 )
@@ -52,21 +54,24 @@ func (b *Broker) ManageMemory(ctx context.Context) {
 type memoryReturn struct {
 	peak int64 // the most memory in use since the last return, in bytes
 	last int64 // the memory in use at the last check
+	rest int64 // the memory in use at the last return
 }
 
 // due reports whether to return memory to the system now. It must be called at every check, with
 // the memory in use now and with the most that was in use since the last check, in bytes.
 //
 // It returns true if the memory in use has fallen by more than minReturn, and to less than half of
-// its peak. While the memory still falls, due returns false. So one garbage collection is enough.
+// its peak. While the memory still falls, due returns false. So one garbage collection is enough,
+// unless the fall pauses.
 func (r *memoryReturn) due(held, peak int64) bool {
 	falling := held < r.last
 	r.peak, r.last = max(r.peak, peak), held
-	freed := r.peak - held
-	if falling || freed <= minReturn || freed <= r.peak/2 {
+	hasFallen := r.peak-held > max(minReturn, r.peak/2)
+	hasFallenFurther := r.rest-held > max(minRestReturn, r.rest/2)
+	if falling || !hasFallen && !hasFallenFurther {
 		return false
 	}
-	r.peak = held
+	r.peak, r.rest = held, held
 	return true
 }
 

@@ -21,6 +21,7 @@ func TestMemoryReturn(t *testing.T) {
 		{"more than half is enough", []int64{200 * mb, 100*mb - 1, 100*mb - 1}, []int{2}},
 		{"exactly 32 MiB is not enough", []int64{32 * mb, 0, 0}, nil},
 		{"more than 32 MiB is enough", []int64{32*mb + 1, 0, 0}, []int{2}},
+		{"pauses before a small rest", []int64{90 * mb, 30 * mb, 30 * mb, 0, 0, 30 * mb, 0, 0}, []int{2, 4}},
 		{"falls twice", []int64{100 * mb, 0, 0, 100 * mb, 0, 0}, []int{2, 5}},
 		{"grows again between two falls", []int64{100 * mb, 40 * mb, 40 * mb, 90 * mb, 40 * mb, 40 * mb}, []int{2, 5}},
 		{"returned memory does not count again", []int64{200 * mb, 60 * mb, 60 * mb, 31 * mb, 31 * mb}, []int{2}},
