@@ -65,7 +65,7 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 		runtime.Gosched()
 	}
 	expect("an unfinished message", 70_000, 300_000)
-	flush(strings.Repeat("x", 930_000)+"\r\n")
+	flush(strings.Repeat("x", 930_000) + "\r\n")
 	if now, peak := b.MemoryHeld(); now != c.Memory.Held() || peak < 70_000 {
 		t.Errorf("MemoryHeld returns %d bytes, peak %d; %d are charged", now, peak, c.Memory.Held())
 	}
