@@ -21,8 +21,9 @@ type core struct {
 	cancel context.CancelFunc
 	wake   chan struct{} // has a value when the supervisor must check the lines
 
-	leftBehind sync.WaitGroup // the work for old connections: a paused server may still read them, or they need a reset
-	counters   counters       // atomic, or guarded by mu
+	leftBehind sync.WaitGroup       // the work for old connections: a paused server may still read them, or they need a reset
+	counters   counters             // atomic, or guarded by mu
+	replyLine  atomic.Pointer[conn] // the spare line while it delivers in place of the own one, or nil
 
 	// mu guards the fields below, and most fields of the parts. It is held only for short operations in memory, never
 	// during I/O and never while waiting.

@@ -166,10 +166,28 @@ func (b *batch) deliver(op *wire.Op) {
 	s := b.sub
 	b.count++
 	b.uncounted++
+	if len(op.Reply) > 0 {
+		b.routeReplies()
+	}
 	s.handler(op)
 	if s.limited.Load() {
 		b.addDelivered()
 		b.rx.endIfDelivered(s, s.delivered.Load())
+	}
+}
+
+// routeReplies makes replies use the line that delivers a request. A merge stays open for a while after a doubt, and
+// either server may die in that time.
+func (b *batch) routeReplies() {
+	replyLine := &b.rx.replyLine
+	switch {
+	case b.line == nil: // the comparison has selected the line
+	case b.line != b.rx.delivery.spare:
+		if replyLine.Load() != nil { // a load is cheaper than a store
+			replyLine.Store(nil)
+		}
+	case b.sub.merged.IsMerged():
+		replyLine.Store(b.line)
 	}
 }
 

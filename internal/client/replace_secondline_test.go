@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
@@ -468,6 +469,36 @@ func TestReplyInDoubt(t *testing.T) {
 			t.Errorf("the second server got %q, %v", got, err)
 		}
 	})
+}
+
+// The second line can still deliver when a doubt has ended. The server that does not bring a request may be dead.
+func TestReplyAfterFalseDoubt(t *testing.T) {
+	for _, name := range []string{"main server", "second server"} {
+		for _, work := range []time.Duration{10 * time.Millisecond, 400 * time.Millisecond} {
+			t.Run(fmt.Sprintf("%s, after %v", name, work), func(t *testing.T) {
+				withTwoServers(t, Config{Heartbeat: heartbeat.Within(time.Hour)}, Always, func(c *twoServers) {
+					c.feed(time.Second, 10*time.Millisecond)
+					c.stall(1500 * time.Millisecond)
+					time.Sleep(1700 * time.Millisecond)
+					survivor, dead := c.peer, c.other
+					if name == "second server" {
+						survivor, dead = dead, survivor
+					}
+					c.net.Vanish(dead.addr)
+					survivor.conn(0).send("MSG s " + c.sid + " inbox 7\r\nrequest\r\n")
+					time.Sleep(work)
+					if !slices.Contains(c.received(), "request") {
+						c.t.Error("the request has not arrived")
+					}
+					testenv.Must(c.t, c.client.Reply(c.t.Context(), "inbox", nil, []byte("reply")))
+					time.Sleep(10 * time.Millisecond)
+					if got, err := survivor.conn(0).payloads(); err != nil || !slices.Equal(got, []string{"reply"}) {
+						c.t.Errorf("the server of the request got %q, %v", got, err)
+					}
+				})
+			})
+		}
+	}
 }
 
 func TestCloseWithTwoLines(t *testing.T) {

@@ -121,11 +121,12 @@ func (l *spareLine) compare(own *conn, round merge.Round) merge.Summary {
 
 	merges := cl.delivery.merges
 	sum := merges.Compare(b.now())
-	var replyLine *conn
-	if round.InDoubt[merge.Own] && sum.Complete > 0 {
-		replyLine = l.conn
+	switch {
+	case round.InDoubt[merge.Own] && sum.Complete > 0:
+		cl.replyLine.Store(l.conn) // before a handler can get a held request
+	case !sum.OwnOwes:
+		cl.replyLine.Store(nil)
 	}
-	cl.replyLine.Store(replyLine) // before a handler can get a request
 	merges.Finish()
 	if !isNeeded && len(merges.Awake()) == 0 {
 		cl.removeMerges()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -25,8 +24,7 @@ type sender struct {
 	isSealed  bool  // the client is ending, and accepts no more messages
 	lastReply int64 // no message from Reply has a higher number
 
-	replyLine     atomic.Pointer[conn] // the spare line while it delivers, or nil
-	sharedBarrier sharedBarrier        // has its own lock, which is never held with another one
+	sharedBarrier sharedBarrier // has its own lock, which is never held with another one
 }
 
 func newSender(co *core, onWrite func(*conn, *chunk)) *sender {

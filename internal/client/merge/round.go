@@ -100,6 +100,7 @@ type Summary struct {
 
 	IsSpareMain bool // the spare is the main line of a subscription
 	NeedsSpare  bool // and the own line is not in step with it
+	OwnOwes     bool // the spare line has delivered messages that the own line has not brought yet
 	IsFull      bool // the merges are past a limit of memory
 
 	PongAt [2]time.Time // by Side: from when only a PONG can advance a subscription

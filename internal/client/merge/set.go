@@ -140,6 +140,7 @@ func (t *Set[H, M]) Compare(now time.Time) Summary {
 	}
 	sum.Protection.Subs, sum.Protection.InStep = sum.Always, sum.Protected
 	sum.MustStay = sum.MustStay || sum.Differing > 0
+	sum.OwnOwes = owes[Own] > 0
 	sum.IsFull = t.IsFull() || max(owes[Own], owes[Spare]) > MaxCounts
 	return sum
 }
