@@ -1,9 +1,11 @@
 package guard_test
 
 import (
+	"bufio"
 	"crypto/tls"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +52,21 @@ func expectNoReset(t *testing.T, c net.Conn) {
 	testenv.MustGet[int](t)(socket.Write(make([]byte, 8<<20)))
 }
 
+// awaitLastPing reads a number of messages, and the PING after them.
+func awaitLastPing(t *testing.T, c net.Conn, want int) {
+	t.Helper()
+	got := 0
+	for lines := bufio.NewScanner(c); lines.Scan(); {
+		switch {
+		case strings.HasPrefix(lines.Text(), "PUB orders"):
+			got++
+		case lines.Text() == "PING" && got == want:
+			return
+		}
+	}
+	t.Fatalf("the server has read %d of %d messages, and no PING after them", got, want)
+}
+
 func TestCloseWaitsUntilTheServerHasRead(t *testing.T) {
 	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
 		mayExit := make(chan string, 2)
@@ -59,17 +76,45 @@ func TestCloseWaitsUntilTheServerHasRead(t *testing.T) {
 			nc.Close()
 			mayExit <- "Close"
 		}()
-		expectPublished(t, c, 5)
-		testenv.Eventually(t, "the FIN", func() bool { return liveness.HasPeerClosed(c) })
-		testenv.MustGet[int](t)(io.WriteString(c, "PONG\r\n"))
+		awaitLastPing(t, c, 5)
+		backlog := strings.Repeat("MSG news 1 4\r\nPONG\r\n", 10_000)
+		testenv.MustGet[int](t)(io.WriteString(c, "PONG\r\n"+backlog))
 		if len(mayExit) > 0 {
 			t.Errorf("%s has not waited for the server", <-mayExit)
 		}
-		c.Close()
+		testenv.MustGet[int](t)(io.WriteString(c, "PONG\r\nPONG\r\n"))
 		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 0 {
 			t.Errorf("the event counts messages that have arrived: %v", e)
 		}
+		if _, err := io.ReadAll(c); err != nil {
+			t.Errorf("the connection has not ended in order: %v", err)
+		}
 	})
+}
+
+// A server that stops discards its input, writes its backlog, and closes. A load balancer without a server does the same.
+func TestOnlyTheLastPongConfirms(t *testing.T) {
+	t.Parallel()
+	for name, backlog := range map[string]string{
+		"only a FIN":      "",
+		"an earlier PONG": "PONG\r\n",
+		"payloads":        strings.Repeat("MSG news 1 4\r\nPONG\r\n", 5),
+		"an error":        "-ERR 'Maximum Payload Violation'\r\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+				nc, r, c := owingPong(t, hasTLS)
+				publish(t, nc, 1, 5)
+				go nc.Close()
+				awaitLastPing(t, c, 5)
+				testenv.MustGet[int](t)(io.WriteString(c, backlog))
+				c.Close()
+				if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
+					t.Errorf("the event does not count 5 messages: %v", e)
+				}
+			})
+		})
+	}
 }
 
 func TestCloseCountsWhatTheServerHasNotRead(t *testing.T) {
@@ -77,7 +122,7 @@ func TestCloseCountsWhatTheServerHasNotRead(t *testing.T) {
 		nc, r, c := owingPong(t, hasTLS)
 		publish(t, nc, 1, 5)
 		go nc.Close()
-		testenv.Eventually(t, "the FIN", func() bool { return liveness.HasPeerClosed(c) })
+		testenv.Eventually(t, "Close", nc.IsClosed)
 		liveness.Below(c).Close()
 		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
 			t.Errorf("the event does not count 5 messages: %v", e)
@@ -85,17 +130,37 @@ func TestCloseCountsWhatTheServerHasNotRead(t *testing.T) {
 	})
 }
 
-// A server that stops discards its input, and closes after its backlog.
-func TestFINAfterABacklogConfirmsNothing(t *testing.T) {
+// nats.go's reader closes the connection, so no PONG could be read.
+func TestCloseAfterAnErrorSendsNoPing(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, hasTLS bool) {
+		nc, r, c := owingPong(t, hasTLS)
+		publish(t, nc, 1, 5)
+		testenv.MustGet[int](t)(io.WriteString(c, "-ERR 'Maximum Payload Violation'\r\n"))
+		if data, _ := io.ReadAll(c); strings.Contains(string(data), "PING") {
+			t.Errorf("the server has read %q", data)
+		}
+		c.Close()
+		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
+			t.Errorf("the event does not count 5 messages: %v", e)
+		}
+	})
+}
+
+// No PING can follow the close frame of a WebSocket.
+func TestFlushConfirmsOnAWebSocket(t *testing.T) {
 	t.Parallel()
-	nc, r, c := owingPong(t, false)
-	publish(t, nc, 1, 5)
-	go nc.Close()
-	expectPublished(t, c, 5)
-	expectNoReset(t, c)
-	c.Close()
-	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
-		t.Errorf("the event does not count 5 messages: %v", e)
+	s := startServer(t, server.Options{Websocket: server.WebsocketOpts{
+		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoTLS: true, HandshakeTimeout: patience,
+	}})
+	for range 10 {
+		nc, r := connectWith(t, s.PortsInfo(patience).WebSocket[0], guard.Config{Heartbeat: never})
+		r.await(connection.EventConnected, 1)
+		publish(t, nc, 1, 5)
+		testenv.Must(t, nc.FlushTimeout(patience))
+		nc.Close()
+		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 0 {
+			t.Fatalf("the event counts flushed messages: %v", e)
+		}
 	}
 }
 
@@ -145,8 +210,8 @@ func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
 		url := startServer(t, config).ClientURL()
 		for range 10 {
 			nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, options...)
-			publish(t, nc, 1, 1)
 			began := time.Now()
+			publish(t, nc, 1, 1)
 			nc.Close()
 			hasGivenUp := time.Since(began) > time.Second // only on a machine that stalls
 			if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 0 && !hasGivenUp {

@@ -32,18 +32,21 @@ func (d opaqueDialer) Dial(network, address string) (net.Conn, error) {
 func TestCloseCountsWithoutASocket(t *testing.T) {
 	for name, tt := range map[string]struct {
 		hasTLS, isOpaque, crashes bool
+		hasNoTimeout              bool
 		flushed, unflushed        int
 		wantCount                 int64
 		mayWait                   bool
 	}{
-		"healthy":                {unflushed: 3},
-		"healthy, TLS, opaque":   {hasTLS: true, isOpaque: true, unflushed: 3},
-		"healthy, opaque":        {isOpaque: true, unflushed: 3, wantCount: 3},
-		"crash":                  {crashes: true, unflushed: 3, wantCount: 3, mayWait: true},
-		"crash, opaque":          {crashes: true, isOpaque: true, unflushed: 3, wantCount: 3},
-		"crash after Flush":      {crashes: true, flushed: 5},
-		"crash after Flush, TLS": {crashes: true, hasTLS: true, flushed: 5},
-		"messages after it, TLS": {crashes: true, hasTLS: true, flushed: 5, unflushed: 3, wantCount: 3, mayWait: true},
+		"healthy":                  {unflushed: 3},
+		"healthy, TLS, opaque":     {hasTLS: true, isOpaque: true, unflushed: 3},
+		"healthy, opaque":          {isOpaque: true, unflushed: 3},
+		"healthy, no timeout":      {hasNoTimeout: true, unflushed: 3},
+		"healthy, TLS, no timeout": {hasTLS: true, hasNoTimeout: true, unflushed: 3, wantCount: 3},
+		"crash":                    {crashes: true, unflushed: 3, wantCount: 3, mayWait: true},
+		"crash, opaque":            {crashes: true, isOpaque: true, unflushed: 3, wantCount: 3, mayWait: true},
+		"crash after Flush":        {crashes: true, flushed: 5},
+		"crash after Flush, TLS":   {crashes: true, hasTLS: true, flushed: 5},
+		"messages after it, TLS":   {crashes: true, hasTLS: true, flushed: 5, unflushed: 3, wantCount: 3, mayWait: true},
 	} {
 		runInVirtualTime(t, name, func(t *testing.T) {
 			network := new(memoryNetwork)
@@ -51,6 +54,9 @@ func TestCloseCountsWithoutASocket(t *testing.T) {
 			options := []nats.Option{nats.SetCustomDialer(network)}
 			if tt.isOpaque {
 				options[0] = nats.SetCustomDialer(opaqueDialer{network})
+			}
+			if tt.hasNoTimeout {
+				options = append(options, nats.FlusherTimeout(0))
 			}
 			if tt.hasTLS {
 				roots := x509.NewCertPool()

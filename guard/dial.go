@@ -51,6 +51,7 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	}
 	g.mu.Lock()
 	g.numDials++
+	isInConnect := g.numDials == 1 || !g.hasConnected() && !g.hooks.options.RetryOnFailedConnect
 	g.recordFailedLoginLocked()
 	if nc := g.client.Conn(); nc != nil { // nats.MaxReconnects may come after guard.Option
 		continueAfterRefusals(&nc.Opts)
@@ -72,6 +73,7 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	}
 	_, hasTLSState := d.Conn.(interface{ ConnectionState() tls.ConnectionState })
 	d.IsTLS = hasTLSState || g.hooks.dialerDoesTLS()
+	d.IsInConnect = isInConnect
 	c := transport.New(transportHost{g}, g.client, d)
 	g.onDialled(c)
 	return c, nil

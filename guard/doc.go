@@ -115,12 +115,11 @@
 // is full, the guard tries that for up to nats.FlusherTimeout, or 2 s if the server's machine seems
 // to be gone.
 //
-// If no PONG has confirmed the last published messages, Close then half-closes the
-// socket, and waits until the server has read them. That usually takes one round trip. On a closed
-// socket, a PONG would cause a reset, which discards the messages. The wait ends after a second
-// without progress, unless the server is paused and owes a PONG. An idle connection closes at once.
-// So does one after Conn.Flush, unless the guard has missed that PONG: right after Connect, while
-// nats.go held its lock, or with a nats.FlusherTimeout of 0.
+// If no PONG has confirmed the last published messages, Close then sends a PING, and waits for its
+// PONG. That usually takes one round trip. The wait ends after a second without progress, unless
+// the server is paused and owes an earlier PONG. Close then half-closes the socket: on a closed
+// one, a PONG would cause a reset, which discards the messages. An idle connection closes at once,
+// and so does one after Conn.Flush.
 //
 // Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
 // is called after that wait. The event Closed counts the messages that may be lost in Unconfirmed.
@@ -131,13 +130,16 @@
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard. It
 // drops its last buffer if that write times out.
 //
-// Conn.ForceReconnect half-closes in the same way. It waits at most 2 s, and only 200 ms without
-// progress. Only Linux shows progress.
+// Only a PONG confirms messages. In three cases, the guard cannot get a last one. It then
+// half-closes, and waits until the server closes, too. The next event counts the messages after the
+// last PONG, although they have usually arrived:
 //
-// Without TLS or a WebSocket, the connection of your dialer needs the method CloseWrite or NetConn.
-// Otherwise the server cannot confirm the end, and Closed counts all messages after the last PONG.
-// It also counts them if over 16 KiB arrive during the wait. The count can be too low if the server
-// stops in order at that moment: with a smaller backlog on a slow link, or without TCP_INFO.
+//   - Close on a WebSocket. Call Conn.Flush first, or use Conn.Drain.
+//   - Close with TLS and a nats.FlusherTimeout of 0. With that timeout, the guard does not see a
+//     Flush through TLS or a WebSocket either.
+//   - Conn.ForceReconnect. Call Conn.Flush first. It waits at most 2 s, and only 200 ms without
+//     progress. Only Linux shows progress. Without TLS or a WebSocket, this wait needs the method
+//     CloseWrite or NetConn on the connection of your dialer.
 //
 // If the connection is lost during Conn.Drain, the messages that have arrived are still handled.
 // nats.go then waits 10 s for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s
@@ -226,10 +228,11 @@
 //
 // The guard reads private fields of nats.go by reflection: the write buffer, the TLS version, the
 // login and TLS name of each server, the subscriptions, and the consumer of a Consume. If a release
-// lacks one, the guard works without it. [Subscribe] also writes private fields of its
-// subscription, and the extra connection's counter of subscription IDs. Except within
-// testing/synctest, it first tries these writes on a connection in memory. If nats.go reacts
-// differently, it makes an unprotected Conn.Subscribe, and Status.ProtectionErr has the reason.
+// lacks one, the guard works without it. After Close, it adds its last PING to nats.go's list.
+// [Subscribe] also writes private fields of its subscription, and the extra connection's counter of
+// subscription IDs. Except within testing/synctest, it first tries these writes on a connection in
+// memory. If nats.go reacts differently, it makes an unprotected Conn.Subscribe, and
+// Status.ProtectionErr has the reason.
 // "go doc vigil/guard/internal/natsprivate" lists all fields.
 //
 // If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to

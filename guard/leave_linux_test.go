@@ -106,12 +106,13 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 		defer close(closed)
 		nc.Close()
 	}()
-	expectPublished(t, c, 500)
-	testenv.MustGet[int](t)(c.Write(bytes.Repeat([]byte("PONG\r\n"), 1<<21))) // more than the kernel buffers, so a reset would end it
+	awaitLastPing(t, c, 500)
+	backlog := fmt.Sprintf("MSG news 1 %d\r\n%*s\r\n", 1<<19, 1<<19, "")
+	testenv.MustGet[int](t)(io.WriteString(c, "PONG\r\n"+strings.Repeat(backlog, 24))) // more than the kernel buffers, so a reset would end it
 	select {
 	case <-closed:
 		if waited := time.Since(began); waited < 5*time.Second {
-			t.Errorf("Close has returned after %v, before the server has closed its side", waited)
+			t.Errorf("Close has returned after %v, before the last PONG", waited)
 		}
 	default:
 	}
@@ -131,7 +132,7 @@ func TestCloseWithoutFlusherTimeout(t *testing.T) {
 	publish(t, nc, 1, 500)
 	_ = nc.FlushTimeout(time.Millisecond) // only empties nats.go's buffer
 	go nc.Close()                         // the cleanup waits for EventClosed
-	expectPublished(t, c, 500)
+	awaitLastPing(t, c, 500)
 }
 
 // overfill is a number of messages of 1,000 bytes: twice the largest send buffer that Linux has by default.

@@ -178,7 +178,7 @@ func (c *conn) finish() {
 	state := c.describeClosing()
 	c.core.mu.Unlock()
 	c.end(&connection.Loss{Cause: connection.CauseUser, Err: connection.ErrClosed}, func() {
-		liveness.Finish(c.nc, c.Activity, state, liveness.CloseWait{})
+		liveness.Finish(liveness.Socket{Conn: c.nc, Activity: c.Activity}, state, liveness.CloseWait{})
 	})
 }
 

@@ -3,6 +3,8 @@ package natsprivate
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
+	"io"
 	"maps"
 	"net"
 	"net/url"
@@ -164,6 +166,23 @@ func LastErrorLocked(nc *nats.Conn, fallback error) error {
 		return *err
 	}
 	return fallback
+}
+
+// HasFatalErrorLocked reports whether nats.go may be closing nc because of its last error.
+func HasFatalErrorLocked(nc *nats.Conn) bool {
+	err := LastErrorLocked(nc, nil)
+	return err != nil && !errors.Is(err, nats.ErrSlowConsumer)
+}
+
+// StreamLocked returns the writer for operations, which includes TLS. It returns nil for a
+// WebSocket, and if it cannot be read.
+func StreamLocked(nc *nats.Conn) io.Writer {
+	conn := field[net.Conn](reflect.ValueOf(nc), "conn")
+	isWebSocket := field[bool](reflect.ValueOf(nc), "ws")
+	if conn == nil || isWebSocket == nil || *isWebSocket {
+		return nil
+	}
+	return *conn
 }
 
 func writeBuffer(nc *nats.Conn) *[]byte {

@@ -2,9 +2,10 @@
 // reflection, or package unsafe. A test in internal/layers checks that. The fields are found by
 // name and type. Those that can change are used as in nats.go: under its locks, or atomically.
 //
-// # Fields that are only read
+// # Fields for every connection
 //
-// If a release of nats.go lacks one, the guard still works.
+// If a release of nats.go lacks one, the guard still works. They are only read, except for pongs of
+// a closed connection.
 //
 //	Conn.mu
 //	  for:      locking srvPool, conn, and the public Opts.AsyncErrorCB
@@ -29,9 +30,9 @@
 //	Conn.bw, and its bufs
 //	  for:      sending buffered messages on the next connection
 //	  without:  up to 32 KiB are lost with a connection, as without the guard
-//	Conn.pongs
-//	  for:      seeing that the program's own Flush has confirmed its messages
-//	  without:  Close waits for them again, and counts them if the server fails in between
+//	Conn.pongs and Conn.ws, together with mu, conn, status and bw
+//	  for:      seeing the PONG for the program's own Flush, and for a last PING in Close
+//	  without:  Close waits for the server's FIN, and counts the messages after the guard's PONG
 //	Subscription.mu, Subscription.dropped (of an ordinary subscription)
 //	  for:      the number of dropped messages after the subscription has ended
 //	  without:  Stats.Dropped may lack its last drops, and guard.Subscription.Dropped is 0 then
@@ -41,7 +42,7 @@
 //
 // # Fields for a subscription at two servers
 //
-// Only guard.Subscribe and guard.ChanSubscribe write private fields, and only after [CheckWrites]
+// Only guard.Subscribe and guard.ChanSubscribe write these fields, and only after [CheckWrites]
 // has tried that. Within testing/synctest, it can check only names and types. If a field is missing
 // or behaves differently, they make an ordinary subscription, and report the reason. A star marks a
 // field that is written.

@@ -1,7 +1,6 @@
 package natsprivate
 
 import (
-	"bytes"
 	"reflect"
 	"sync"
 
@@ -17,6 +16,7 @@ type Flushes struct {
 	mu     *sync.RWMutex
 	pongs  *[]chan struct{} // nil, and not only empty, if nats.go has given up waiting
 	buffer *[]byte
+	status *nats.Status
 }
 
 // FlushesOf returns nil if the fields cannot be read. nats.go must have connected.
@@ -25,15 +25,21 @@ func FlushesOf(nc *nats.Conn) *Flushes {
 		mu:     field[sync.RWMutex](reflect.ValueOf(nc), "mu"),
 		pongs:  field[[]chan struct{}](reflect.ValueOf(nc), "pongs"),
 		buffer: writeBuffer(nc),
+		status: field[nats.Status](reflect.ValueOf(nc), "status"),
 	}
-	if f.mu == nil || f.pongs == nil || f.buffer == nil {
+	if f.mu == nil || f.pongs == nil || f.buffer == nil || f.status == nil {
 		return nil
 	}
 	return f
 }
 
-// LatestLocked returns the Flush of the last unanswered PING, or nil. nats.go must hold its lock,
-// or be closed.
+// TryRLock takes nats.go's lock for reading, unless it would have to wait.
+func (f *Flushes) TryRLock() bool { return f.mu.TryRLock() }
+
+// RUnlock undoes TryRLock.
+func (f *Flushes) RUnlock() { f.mu.RUnlock() }
+
+// LatestLocked returns the Flush of the last unanswered PING, or nil.
 func (f *Flushes) LatestLocked() Flush {
 	if n := len(*f.pongs); n > 0 {
 		return (*f.pongs)[n-1]
@@ -41,15 +47,19 @@ func (f *Flushes) LatestLocked() Flush {
 	return nil
 }
 
-// IsWritingPingLocked reports whether the write buffer ends like a PING. A payload can do that, too.
-func (f *Flushes) IsWritingPingLocked() bool { return bytes.HasSuffix(*f.buffer, []byte("PING\r\n")) }
+// UnansweredLocked counts the PINGs without a PONG. ok is false if nats.go has forgotten them.
+func (f *Flushes) UnansweredLocked() (n int, ok bool) { return len(*f.pongs), *f.pongs != nil }
 
-// AreAnswered reports whether each PING has got its PONG. It returns false if nats.go holds its lock.
-func (f *Flushes) AreAnswered() bool {
-	isLocked := f.mu.TryRLock()
-	if !isLocked {
-		return false
-	}
-	defer f.mu.RUnlock()
-	return *f.pongs != nil && len(*f.pongs) == 0
+// IsWritingBufferLocked is false while nats.go writes its subscriptions or its reconnect buffer.
+func (f *Flushes) IsWritingBufferLocked() bool { return len(*f.buffer) > 0 }
+
+// IsClosedLocked is true from the last write of nats.Conn.Close.
+func (f *Flushes) IsClosedLocked() bool { return *f.status == nats.CLOSED }
+
+// ExpectPongsLocked returns a channel that gets a value when nats.go has read n more PONGs. The
+// nats.Conn must be closed. Its reader still runs then, until a read fails.
+func (f *Flushes) ExpectPongsLocked(n int) <-chan struct{} {
+	last := make(chan struct{}, 1)
+	*f.pongs = append(make([]chan struct{}, n-1), last)
+	return last
 }

@@ -15,8 +15,11 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// maxSignalWait limits awaitConn and awaitDrainSignal. The host needs nats.go's lock for the
-// signal, and a blocked write may hold that.
+// maxConnWait limits awaitConn. One of the program's callbacks may come before the host's.
+const maxConnWait = time.Second
+
+// maxSignalWait limits awaitDrainSignal. The host needs nats.go's lock for the signal, and a
+// blocked write may hold that.
 const maxSignalWait = 200 * time.Millisecond
 
 // Config has the settings for all transports of one nats.Conn.
@@ -89,12 +92,11 @@ func (c *Client) SetConn(nc *nats.Conn) {
 
 // awaitConn waits for SetConn. nats.go calls the host in a goroutine, so a short program can be
 // faster.
-func (c *Client) awaitConn() (isSet bool) {
+func (c *Client) awaitConn() {
 	select {
 	case <-c.hasConn:
-	case <-time.After(maxSignalWait):
+	case <-time.After(maxConnWait):
 	}
-	return c.Conn() != nil
 }
 
 // Conn returns nil before SetConn.

@@ -133,7 +133,7 @@ func (c *Conn) awaitReplies(deadline time.Time) connection.Tally {
 }
 
 // waitBeforeReport returns true if the program ends a working transport, and the host may report
-// that as a loss. The host should then count only the messages that the server has not read.
+// that as a loss. The host should then count only the messages that the server has not confirmed.
 func (c *Conn) waitBeforeReport(loss *connection.Loss) (wait liveness.CloseWait, ok bool) {
 	now := time.Now()
 	switch {
@@ -151,20 +151,42 @@ func (c *Conn) waitBeforeReport(loss *connection.Loss) (wait liveness.CloseWait,
 	return liveness.WaitOfReconnect(now), natsprivate.IsConnectedLocked(c.client.Conn())
 }
 
+// prepareLastPingLocked is called after the last write of nats.go's Close.
+func (c *Conn) prepareLastPingLocked(flushes *natsprivate.Flushes, maxUnanswered int) {
+	nc := c.client.Conn()
+	// After an -ERR, nats.go's reader itself calls Close, and cannot read a PONG.
+	mayLackReader := natsprivate.HasFatalErrorLocked(nc) && !c.Activity.InRead.Load()
+	if c.HasEnded() || mayLackReader {
+		return
+	}
+	c.confirmFlushed()
+	stream := natsprivate.StreamLocked(nc)
+	if stream == nil || !c.mayHaveUnreadMessages() {
+		return
+	}
+	p := new(lastPing)
+	c.end.lastPing.Store(p)
+	p.encodeLocked(stream, flushes, maxUnanswered)
+}
+
 // linger ends the socket, and waits if the server may still have published messages to read.
 // nats.go must hold its lock, or be closed.
 func (c *Conn) linger(wait liveness.CloseWait) {
 	c.confirmFlushed()
-	// With TLS or a WebSocket, a FIN may be the answer to nats.go's last data.
-	if c.IsPlain() && liveness.HasPeerClosed(c.Conn) {
-		return
-	}
 	state := c.closing()
-	isRead := liveness.Finish(c.Conn, c.Activity, state, wait)
-	c.end.isUnread = state.HasUnconfirmed && !isRead
-	if isRead {
-		c.confirmAll()
+	// After a part of a message, the PING would become the rest of its payload.
+	if p := c.end.lastPing.Load(); p != nil && c.out.hasSentAll() && state.Linger(time.Now()) > 0 {
+		isAnswered := p.exchange(&c.Socket, func(pong <-chan struct{}) bool {
+			return wait.Await(c.Socket, &state, pong, c.end.readFailed)
+		})
+		if isAnswered {
+			c.confirmAll()
+			state.HasUnconfirmed = false
+		}
+		wait = liveness.CloseWait{}
 	}
+	liveness.Finish(c.Socket, state, wait)
+	c.end.isUnread = state.HasUnconfirmed
 }
 
 func (c *Conn) closing() liveness.Closing {
@@ -174,7 +196,7 @@ func (c *Conn) closing() liveness.Closing {
 		RTT:            c.IdleRTT(),
 		TCP:            c.TCP(),
 		HasUnconfirmed: c.mayHaveUnreadMessages(),
-		HasSentEnd:     !c.IsPlain(),
+		HasSentEnd:     !c.IsPlain() && c.end.lastPing.Load() == nil,
 	}
 }
 
@@ -202,13 +224,10 @@ func (c *Conn) confirmFlushed() {
 
 // confirmAll is called when the server has read all that the socket has accepted.
 func (c *Conn) confirmAll() {
-	if c.out.isHolding() || c.out.hasFailed.Load() {
+	if !c.out.hasSentAll() {
 		return
 	}
 	c.out.published.confirmAll()
 	c.pings.confirmBytes(c.out.bytes.Load())
-	hasConn := c.client.awaitConn()
-	if hasConn {
-		c.client.clearPendingLocked()
-	}
+	c.client.clearPendingLocked()
 }

@@ -67,6 +67,9 @@ type Dialled struct {
 	Address   string // as events show it
 	ReadAhead []byte // data that the guard has read from Conn, and nats.go must still get
 	IsTLS     bool   // the program's dialer has done the TLS handshake
+	// IsInConnect is set if nats.Connect waits for this dial. Client.SetConn then follows a
+	// successful login at once, so the first write can wait for it.
+	IsInConnect bool
 }
 
 // New returns a transport on which nats.go can log in.
@@ -79,6 +82,7 @@ func New(host Host, client *Client, d Dialled) *Conn {
 		suspendedBefore: liveness.Suspended(),
 	}
 	c.readAhead = d.ReadAhead
+	c.login.isInConnect = d.IsInConnect
 	c.out.isAboveTLS = d.IsTLS
 	c.out.published.log = takeback.NewLog(d.Conn, &c.Activity.Sent, client.cfg.ResendUnacknowledged)
 	c.peer.server.Name = d.Address
@@ -89,6 +93,8 @@ func New(host Host, client *Client, d Dialled) *Conn {
 	c.end.finished = make(chan struct{})
 	c.end.mayReport = make(chan struct{})
 	c.end.allowReport = sync.OnceFunc(func() { close(c.end.mayReport) })
+	c.end.readFailed = make(chan struct{})
+	c.end.failRead = sync.OnceFunc(func() { close(c.end.readFailed) })
 	if !c.Activity.KnowsTCP() {
 		// Without TCP_INFO, only finished writes show that the server is alive. With a large send
 		// buffer, writes would also finish if the server were dead.
@@ -118,10 +124,13 @@ func (c *Conn) read(b []byte) (int, error) {
 		c.readAhead = c.readAhead[n:]
 		return n, nil
 	}
-	c.pings.flushes.beforeRead(c.client)
+	c.pings.flushes.beforeRead(c.client.flushes.Load())
 	n, err := c.Socket.Read(b)
 	if n > 0 {
 		return n, nil
+	}
+	if err != nil && !isTimeout(err) {
+		c.end.failRead()
 	}
 	err = c.endOnError(err)
 	if err != nil && c.HasEnded() {

@@ -28,19 +28,22 @@ type endState struct {
 	// isLeftToClose is set when Close begins to send the held data. Close has its own time limit,
 	// and an end by the watcher would discard the rest of that data.
 	isLeftToClose atomic.Bool
+	lastPing      atomic.Pointer[lastPing] // nil until the program's Close needs one
 
 	// Fixed after construction.
 	done        chan struct{}
 	finished    chan struct{} // closed when End returns
 	mayReport   chan struct{} // closed when Read may return the loss to nats.go
 	allowReport func()        // closes mayReport; further calls do nothing
+	readFailed  chan struct{} // closed when nats.go has parsed all data that it will get
+	failRead    func()        // closes readFailed; further calls do nothing
 
 	// Set before done is closed.
 	loss       *connection.Loss
 	isDraining bool // nats.go still handles the messages that have arrived
 
 	// Set before finished is closed.
-	isUnread bool // the server has not read the half-closed socket in time
+	isUnread bool // the server has not confirmed the last messages in time
 }
 
 // Done returns a channel that is closed when c has ended.

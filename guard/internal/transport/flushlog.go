@@ -1,7 +1,10 @@
 package transport
 
 import (
+	"slices"
 	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
 	"vigil/guard/internal/natsprivate"
@@ -10,35 +13,52 @@ import (
 // flushLog finds the messages that the program's own Flush has confirmed, so that Close neither
 // waits for them nor counts them. It can miss a Flush, which is the safe side.
 type flushLog struct {
-	latest natsprivate.Flush // guarded by nats.go's lock
+	// Guarded by nats.go's lock. There is only one reader, so it needs that lock only for reading.
+	latest         natsprivate.Flush
+	awaited        []connection.Tally // nats.go's count of the messages before each Flush
+	maxUnanswered  int                // PINGs at the last write; since then, there can only be fewer
+	hasMissedWrite bool               // the last write came before Client.SetConn
 
-	// nats.go's counts of the messages before a PING, or nil.
-	awaited, confirmed atomic.Pointer[connection.Tally]
+	hasAwaited atomic.Bool
+	confirmed  atomic.Pointer[connection.Tally] // the count of the last answered Flush, or nil
 }
 
-// beforeWrite is called with nats.go's lock, or after Close. Flush writes its PING at once, so the
-// first write that finds a Flush is its own.
-func (l *flushLog) beforeWrite(client *Client) {
-	flushes := client.flushes.Load()
-	if flushes == nil {
-		return
-	}
+// addWriteLocked records a write. Flush writes its PING at once, so the first write that finds a
+// Flush is its own. Only in the reconnect buffer can messages follow that PING.
+func (l *flushLog) addWriteLocked(flushes *natsprivate.Flushes, nc *nats.Conn) {
 	latest := flushes.LatestLocked()
-	if latest == nil || latest == l.latest {
-		return
+	isNew := latest != nil && latest != l.latest && !l.hasMissedWrite
+	if isNew && flushes.IsWritingBufferLocked() {
+		l.awaited = append(l.awaited, publishedOf(&nc.Statistics))
+		l.hasAwaited.Store(true)
 	}
 	l.latest = latest
-	if flushes.IsWritingPingLocked() { // not so for the reconnect buffer, where messages can follow
-		count := publishedOf(&client.Conn().Statistics)
-		l.awaited.Store(&count)
-	}
+	l.hasMissedWrite = false
+	l.maxUnanswered, _ = flushes.UnansweredLocked()
+	l.confirmLocked(flushes)
 }
 
 // beforeRead is called when nats.go has parsed the earlier data.
-func (l *flushLog) beforeRead(client *Client) {
-	awaited := l.awaited.Load()
-	if awaited != nil && client.flushes.Load().AreAnswered() {
-		l.confirmed.Store(awaited)
-		l.awaited.CompareAndSwap(awaited, nil)
+func (l *flushLog) beforeRead(flushes *natsprivate.Flushes) {
+	if flushes == nil || !l.hasAwaited.Load() {
+		return
 	}
+	isLocked := flushes.TryRLock()
+	if isLocked {
+		defer flushes.RUnlock()
+		l.confirmLocked(flushes)
+	}
+}
+
+// confirmLocked removes the answered ones from awaited. A server answers PINGs in order.
+func (l *flushLog) confirmLocked(flushes *natsprivate.Flushes) {
+	unanswered, ok := flushes.UnansweredLocked()
+	answered := len(l.awaited) - unanswered
+	if !ok || answered <= 0 {
+		return
+	}
+	count := l.awaited[answered-1]
+	l.confirmed.Store(&count)
+	l.awaited = slices.Delete(l.awaited, 0, answered)
+	l.hasAwaited.Store(len(l.awaited) > 0)
 }

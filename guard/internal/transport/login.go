@@ -16,6 +16,8 @@ import (
 // login has what the transport observes while nats.go logs in. All fields are fixed once isOver is
 // set.
 type login struct {
+	isInConnect bool // as in Dialled
+
 	firstLine []byte      // the server's first line, as far as it has arrived
 	hasLine   bool        // the first line is complete, or is no INFO
 	info      search.Info // from that line

@@ -50,6 +50,9 @@ const (
 
 func (w *writer) isHolding() bool { return w.mode.load() == holding }
 
+// hasSentAll reports whether the socket has accepted all that nats.go has written.
+func (w *writer) hasSentAll() bool { return !w.isHolding() && !w.hasFailed.Load() }
+
 // takeInterruption is called after a timeout. It reports whether the deadline of startHolding may
 // have caused it, in place of nats.go's own. It also changes the mode from released to direct.
 func (w *writer) takeInterruption() bool {
@@ -73,16 +76,30 @@ func errCutWrite(written, total int) error {
 // write, nats.go calls it with the zero time.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.out.sentBefore.Store(c.Activity.Sent.Load())
-	c.pings.flushes.beforeWrite(c.client)
 	err := c.out.deadline.set(c.Conn, t)
 	if t.IsZero() { // the write may have left held data, and there may be no next write
 		c.startRelease()
+	}
+	if t.IsZero() && !c.IsPlain() { // in Write, TLS holds a lock of its own
+		c.afterFlushLocked()
 	}
 	return err
 }
 
 // Write is called by nats.go, TLS or the WebSocket.
 func (c *Conn) Write(b []byte) (int, error) {
+	if p := c.end.lastPing.Load(); p != nil {
+		p.keep(b)
+		return len(b), nil
+	}
+	n, err := c.write(b)
+	if c.IsPlain() {
+		c.afterFlushLocked()
+	}
+	return n, err
+}
+
+func (c *Conn) write(b []byte) (int, error) {
 	if !c.HasTriedLogin() {
 		c.login.observeWrite(b)
 	}
@@ -105,6 +122,25 @@ func (c *Conn) Write(b []byte) (int, error) {
 		written, err = c.handleTimeout(b, written, err)
 	}
 	return c.finishWrite(b, written, err)
+}
+
+// afterFlushLocked is called when nats.go has written, and TLS has returned.
+func (c *Conn) afterFlushLocked() {
+	if !c.hasWrittenSinceLogin() {
+		return
+	}
+	log := &c.pings.flushes
+	if c.login.isInConnect && c.client.flushes.Load() == nil && !log.hasMissedWrite {
+		c.client.awaitConn()
+	}
+	switch flushes := c.client.flushes.Load(); {
+	case flushes == nil:
+		log.hasMissedWrite = true
+	case !flushes.IsClosedLocked():
+		log.addWriteLocked(flushes, c.client.Conn())
+	case !log.hasMissedWrite:
+		c.prepareLastPingLocked(flushes, log.maxUnanswered)
+	}
 }
 
 // writeOrHold is a loop, because the transport can become stale or alive in the middle of a write.

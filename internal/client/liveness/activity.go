@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/errno"
 )
 
 // Activity has what the reader and the writer of a connection report to its Watcher. The Watcher needs no lock.
@@ -43,8 +42,7 @@ type onData struct {
 type handOver struct {
 	isHalfClosed atomic.Bool
 
-	reading  sync.Mutex // held during a Read of the transport
-	wasReset bool       // only one Read reports a reset, and later ones get io.EOF; guarded by reading
+	reading sync.Mutex // held during a Read of the transport
 }
 
 func (h *handOver) read(nc net.Conn, b []byte) (int, error) {
@@ -54,9 +52,6 @@ func (h *handOver) read(nc net.Conn, b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	n, err := nc.Read(b)
-	if err != nil && errno.IsReset(err) {
-		h.wasReset = true
-	}
 	return n, h.errorFor(err)
 }
 

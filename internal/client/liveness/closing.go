@@ -22,9 +22,6 @@ const maxHalfClosed = 2 * time.Minute
 // latePong is how much longer than a round trip a PONG must take until Close suspects a pause.
 const latePong = 200 * time.Millisecond
 
-// rttNoise is how much the scheduling of both ends may add to a measured round trip.
-const rttNoise = 10 * time.Millisecond
-
 // Closing describes a connection that the program is closing.
 type Closing struct {
 	Stale *connection.Loss // nil unless it is stale
@@ -63,12 +60,6 @@ func (c Closing) staysAfterWait(now time.Time) bool {
 	return linger > 0 && (linger <= MaxCloseWait || c.expectsPong())
 }
 
-// mayAnswerEnd reports whether a FIN that arrives this long after our end can be the answer to it. An earlier one is from
-// a server that has closed for its own reasons. TCP_INFO shows exactly whether that has left data behind.
-func (c Closing) mayAnswerEnd(after time.Duration) bool {
-	return c.HasSentEnd && (c.TCP.Known || after >= c.RTT-rttNoise)
-}
-
 func (c Closing) expectsPong() bool { return c.Stale != nil || !c.Asked.IsZero() }
 
 func (c Closing) isCutOff(now time.Time) bool {
@@ -90,7 +81,7 @@ func (c Closing) LooksPaused(now time.Time) bool {
 	return c.IsLate(now) && (isReachable || c.Dial == failover.Accepted)
 }
 
-// CloseWait limits the caller's wait for a server to read a half-closed socket. The zero value does not wait.
+// CloseWait limits the caller's wait for a server to read the last messages. The zero value does not wait.
 type CloseWait struct {
 	deadline time.Time
 	silence  time.Duration // without progress, in addition to a round trip
@@ -107,7 +98,7 @@ func WaitOfReconnect(now time.Time) CloseWait {
 	return CloseWait{deadline: now.Add(2 * time.Second), silence: 200 * time.Millisecond}
 }
 
-// limitedFor shortens a wait that can prove nothing. A server that cannot see the end never closes the socket, so it only
+// limitedFor shortens the wait for a FIN. A server that cannot see the end never closes the socket, so it only
 // gets the time for its PONG.
 func (w CloseWait) limitedFor(state Closing, now time.Time) CloseWait {
 	switch {

@@ -53,10 +53,3 @@ func TestLinger(t *testing.T) {
 		}
 	}
 }
-
-func TestEarlyFINConfirmsNothing(t *testing.T) {
-	state := Closing{HasSentEnd: true, RTT: 40 * time.Millisecond}
-	if state.mayAnswerEnd(state.RTT/2) || !state.mayAnswerEnd(state.RTT) {
-		t.Error("without TCP_INFO, only a FIN after a round trip can be an answer")
-	}
-}

@@ -9,12 +9,8 @@ import (
 	"vigil/internal/failover"
 )
 
-// progressInterval is how often Finish reads the TCP_INFO of a half-closed socket.
+// progressInterval is how often Await reads TCP_INFO.
 const progressInterval = 10 * time.Millisecond
-
-// maxBeforeFIN limits the data before a FIN that proves anything. A server that stops discards its input, and its FIN can
-// wait after a backlog for seconds.
-const maxBeforeFIN = 16 << 10
 
 // Close closes nc, unless it is half-closed.
 func Close(nc net.Conn, a *Activity) {
@@ -43,52 +39,58 @@ func HalfClose(nc net.Conn, a *Activity) (drain func(ctx context.Context)) {
 	return func(ctx context.Context) { socket.drain(ctx, maxHalfClosed) }
 }
 
-// Finish ends a connection that the program has closed, as state.Linger decides. It reports whether the server has read all
-// data within the wait. A socket of the kernel can keep one goroutine after that.
-func Finish(nc net.Conn, a *Activity, state Closing, wait CloseWait) (isRead bool) {
-	began := time.Now()
-	linger := state.Linger(began)
+// Finish ends a connection that the program has closed, as state.Linger decides. It waits until the server has closed it, too.
+// That protects the last messages from a reset, but does not confirm them. A socket of the kernel can keep one goroutine
+// after the wait.
+func Finish(s Socket, state Closing, wait CloseWait) {
+	now := time.Now()
+	linger := state.Linger(now)
 	if linger == 0 {
-		closeFully(nc)
-		return false
+		closeFully(s.Conn)
+		return
 	}
-	socket := halfClose(nc, a)
+	socket := halfClose(s.Conn, s.Activity)
 	state.HasSentEnd = state.HasSentEnd || socket.hasSentFIN
-	wait = wait.limitedFor(state, began)
 	ctx, cancel := context.WithCancel(context.Background())
-	result := make(chan bool, 1)
 	go func() {
 		defer cancel()
-		result <- socket.drain(ctx, linger)
+		socket.drain(ctx, linger)
 	}()
-	progressAt := began
+	wait.limitedFor(state, now).Await(s, &state, nil, ctx.Done())
+	// A connection in memory may belong to testing/synctest, which allows no goroutine after its test.
+	if !IsKernelSocket(s.Conn) || !state.staysAfterWait(time.Now()) {
+		cancel()
+		closeFully(s.Conn)
+	}
+}
+
+// Await reports whether pong gets a value before the connection has ended, or the wait is over. It keeps the evidence in
+// state up to date. pong must have a buffer, or be nil.
+func (w CloseWait) Await(s Socket, state *Closing, pong, ended <-chan struct{}) (hasPong bool) {
+	progressAt := time.Now()
 	for {
 		now := time.Now()
-		if wait.isOver(state, progressAt, now) && wait.isFinal && now.Before(wait.deadline) { // a pause would extend the wait
-			state.Dial = DialForClose(nc, a, state)
+		if w.isOver(*state, progressAt, now) && w.isFinal && now.Before(w.deadline) { // a pause would extend the wait
+			state.Dial = DialForClose(s.Conn, s.Activity, *state)
 		}
-		if wait.isOver(state, progressAt, now) {
-			break
+		if w.isOver(*state, progressAt, now) {
+			return len(pong) > 0
 		}
 		select {
-		case isRead := <-result:
-			return isRead && state.mayAnswerEnd(time.Since(began))
+		case <-pong:
+			return true
+		case <-ended:
+			return len(pong) > 0
 		case <-time.After(progressInterval):
 		}
-		tcp := TCPInfo(nc, a)
+		tcp := TCPInfo(s.Conn, s.Activity)
 		if tcp.Acked > state.TCP.Acked {
 			progressAt = time.Now()
 		}
-		if tcp.Known { // not after drain, whose result follows
+		if tcp.Known { // not after the end
 			state.TCP = tcp
 		}
 	}
-	// A connection in memory may belong to testing/synctest, which allows no goroutine after its test.
-	if !IsKernelSocket(nc) || !state.staysAfterWait(time.Now()) {
-		cancel()
-		closeFully(nc)
-	}
-	return false
 }
 
 // DialForClose returns Closing.Dial. If the server is late, and there is no evidence yet, it dials once. That takes up to
@@ -119,8 +121,8 @@ func halfClose(nc net.Conn, a *Activity) halfClosed {
 }
 
 // drain discards the server's data until the server closes the connection, ctx ends, or limit is over. Then it closes the
-// socket. It reports whether the server has read all our data: with unread data, its close would be a reset.
-func (h halfClosed) drain(ctx context.Context, limit time.Duration) (isRead bool) {
+// socket.
+func (h halfClosed) drain(ctx context.Context, limit time.Duration) {
 	socket := Below(h.nc)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -128,11 +130,8 @@ func (h halfClosed) drain(ctx context.Context, limit time.Duration) (isRead bool
 	defer context.AfterFunc(ctx, func() { socket.Close() })()
 
 	h.activity.reading.Lock() // the former reader needs its deadline until it has returned
-	wasReset := h.activity.wasReset
 	_ = socket.SetReadDeadline(time.Time{})
 	h.activity.reading.Unlock()
 
-	discarded, err := io.Copy(io.Discard, socket)
-	hasFIN := err == nil && ctx.Err() == nil && !wasReset
-	return hasFIN && discarded <= maxBeforeFIN && !HasDataBeforeFIN(socket)
+	_, _ = io.Copy(io.Discard, socket)
 }
