@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/permit"
@@ -97,17 +98,28 @@ type leafHandshake struct {
 	encrypted bool
 	info      hubInfo // of a leaf node, only Name is set
 	sentLogin LeafLogin
-	infos     wire.Reader // reads the INFOs of a hub
-	unread    []byte      // received after the last INFO, or after CONNECT
+	dialTime  time.Duration // from the dial to the first INFO of a hub: at least two round trips
+	infos     wire.Reader   // reads the INFOs of a hub
+	unread    []byte        // received after the last INFO, or after CONNECT
 }
 
 // dialHub connects to a hub, and reads its first INFO.
 func dialHub(ctx context.Context, remote *LeafRemote, address hubAddress) (*leafHandshake, error) {
-	dialer := net.Dialer{Timeout: remote.detectionTime(), KeepAlive: -1}
-	conn, err := dialer.DialContext(ctx, "tcp", address.url.Host)
+	dialedAt := time.Now()
+	conn, err := dialHubHost(ctx, remote, address)
 	if err != nil {
 		return nil, err
 	}
+	return openHub(ctx, remote, address, conn, dialedAt)
+}
+
+func dialHubHost(ctx context.Context, remote *LeafRemote, address hubAddress) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: remote.detectionTime(), KeepAlive: -1}
+	return dialer.DialContext(ctx, "tcp", address.url.Host)
+}
+
+// openHub reads the first INFO from a new connection. It closes conn if that fails.
+func openHub(ctx context.Context, remote *LeafRemote, address hubAddress, conn net.Conn, dialedAt time.Time) (*leafHandshake, error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	socket := newLeafSocket(conn.(*net.TCPConn))
 	s := &leafHandshake{addr: address, raw: socket, stream: socket}
@@ -115,6 +127,7 @@ func dialHub(ctx context.Context, remote *LeafRemote, address hubAddress) (*leaf
 		_ = conn.Close()
 		return nil, err
 	}
+	s.dialTime = time.Since(dialedAt)
 	return s, nil
 }
 

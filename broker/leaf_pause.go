@@ -3,8 +3,10 @@ package broker
 import (
 	"cmp"
 	"context"
+	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/broker/internal/stale"
@@ -20,53 +22,53 @@ const (
 	pauseStep, pausePingInterval = 20 * time.Millisecond, 300 * time.Millisecond
 )
 
-// startHubDials returns nil if no dials are needed or possible: a leaf node has no port for its hub. Call stop in any case.
-func (lc *leafConn) startHubDials() (dials *stale.HubDials, stop func()) {
-	if lc.isLeafNode || lc.pausedWait < 0 || lc.TCP().Known {
-		return nil, func() {}
-	}
-	dials = stale.NewHubDials(lc.raw, lc.raw.lastReadTime, lc.detectionTime, lc.pausedWait > 0)
-	ctx, cancel := context.WithCancel(lc.leaves.lifetime)
-	var running sync.WaitGroup
-	running.Go(func() { dials.Run(ctx) }) // stop ends it, and waits for it
-	return dials, func() {
-		cancel()
-		running.Wait()
-	}
-}
-
 // awaitStalePeer is called when the peer is stale. It waits if the connection may work again, and reports whether data
 // has arrived after silentSince. It returns false when ended is closed.
-func (lc *leafConn) awaitStalePeer(silentSince time.Time, dials *stale.HubDials, ended <-chan struct{}) (resumed bool) {
+func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{}) (resumed bool) {
+	search := lc.newHubSearch()
+	defer search.stop()
 	paused := lc.raw.path.get().PausedWait(lc.pausedWait)
 	wait := stale.PeerWait{
 		Replacement: failover.Replacement{
 			Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince,
 			MaxPause: cmp.Or(lc.pausedWait, failover.DefaultPausedWait), IsPauseSet: paused.IsSet,
-			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime/2) || dials.LooksPaused(silentSince),
+			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
 		},
 		Began: time.Now(), DetectionTime: lc.detectionTime,
 	}
+	needsDial := !lc.isLeafNode && paused.Length > 0 && !lc.TCP().Known // a leaf node has no port for its hub
+	if needsDial {
+		wait.Acknowledged = search.startAtOldHub()
+	}
 	switch {
+	case lc.hasDataAfter(silentSince):
+		return true
 	case lc.pausedWait < 0, wait.Acknowledged && paused.Length == 0:
 		return false
 	case wait.Acknowledged:
 		lc.leaves.log.Warn("a leaf connection is silent, but the other machine acknowledges data: waiting for the paused server", lc.logAttrs()...)
-		resumed = lc.awaitData(&wait, dials, ended)
+		resumed = lc.awaitData(&wait, search, ended)
 		if resumed {
 			lc.leaves.log.Warn("the paused server of a leaf connection answers again", lc.logAttrs()...)
 		}
 	case lc.isLeafNode && paused.IsSet && !lc.TCP().Known:
 		lc.leaves.log.Warn("a leaf node is silent, and this system does not show whether it is paused: waiting for paused_wait", lc.logAttrs()...)
-		resumed = lc.awaitData(&wait, dials, ended)
+		resumed = lc.awaitData(&wait, search, ended)
 	case lc.mayOutlastCut():
 		lc.reportCutOff()
-		resumed = lc.awaitData(&wait, dials, ended)
+		resumed = lc.awaitData(&wait, search, ended)
 		if resumed {
 			lc.reportConnected()
 		}
+	default:
+		lc.next = search.poll()
 	}
 	return resumed
+}
+
+func (lc *leafConn) hasDataAfter(silentSince time.Time) bool {
+	unread, _ := lc.kernelQueues()
+	return unread > 0 || lc.raw.lastReadTime().After(silentSince)
 }
 
 // mayOutlastCut reports whether to keep a connection whose data is not acknowledged. Only a leaf node does that, and only
@@ -79,14 +81,9 @@ func (lc *leafConn) mayOutlastCut() bool {
 }
 
 // awaitData reports whether data arrives before the wait is over. Meanwhile, a leaf node searches for a hub.
-func (lc *leafConn) awaitData(wait *stale.PeerWait, dials *stale.HubDials, ended <-chan struct{}) bool {
-	ctx, cancel := context.WithCancel(lc.leaves.lifetime)
-	var search sync.WaitGroup
-	defer search.Wait()
-	defer cancel()
-	found := make(chan *leafHandshake)
+func (lc *leafConn) awaitData(wait *stale.PeerWait, search *hubSearch, ended <-chan struct{}) bool {
 	if !lc.isLeafNode {
-		search.Go(func() { lc.leaf.findHub(ctx, lc.addr, lc.raw.RemoteAddr().String(), found) }) // ends, and is waited for, when this function returns
+		search.start()
 	} else if wait.Acknowledged {
 		wait.Answered = wait.Began // a hub has nothing to search for, so the time begins at once
 	}
@@ -100,18 +97,21 @@ func (lc *leafConn) awaitData(wait *stale.PeerWait, dials *stale.HubDials, ended
 		select {
 		case <-ended:
 			return false
-		case s := <-found:
-			next = nextHub{s.addr, s}
-			wait.New, wait.Answered = failover.ServerID{Address: s.raw.RemoteAddr().String(), ID: s.info.ID}, time.Now()
+		case s := <-search.found:
+			isNew := wait.AddAnswer(time.Now(), failover.ServerID{Address: s.raw.RemoteAddr().String(), ID: s.info.ID})
+			if isNew {
+				next = nextHub{s.addr, s}
+			} else {
+				_ = s.raw.Close()
+			}
 		case <-pings.C:
 			lc.sendPing()
 		case <-steps.C:
 		}
-		unread, _ := lc.kernelQueues()
-		if unread > 0 || lc.raw.lastReadTime().After(wait.SilentSince) {
+		if lc.hasDataAfter(wait.SilentSince) {
 			return true
 		}
-		wait.Dial = dials.Result(wait.SilentSince)
+		wait.Dial = search.updateDials(time.Now())
 		isOver := wait.Step(time.Now(), lc.TCP())
 		if isOver {
 			lc.next, next = next, nextHub{}
@@ -134,22 +134,111 @@ func (n *nextHub) closeConn() {
 	}
 }
 
-// findHub tries the addresses after a stale one in turn, and sends the first connection with an INFO to found. It does
-// not log in, because two connections to the same cluster would be a loop. oldIP is the IP address and port of old.
-func (l *leaf) findHub(ctx context.Context, old hubAddress, oldIP string, found chan<- *leafHandshake) {
-	isAlias := func(a hubAddress) bool { return a.url.Host == oldIP && !a.equal(old) } // old was reached by its name
-	all := slices.DeleteFunc(slices.Concat(l.configured, l.announcedHubs()), isAlias)
-	if !slices.ContainsFunc(all, old.equal) { // the cluster has stopped announcing it
-		all = append(all, old)
+// hubSearch looks for a server that answers while the hub is stale. It does not log in, because two connections to the
+// same cluster would be a loop. Without TCP_INFO, its dials also show whether the old hub is paused.
+type hubSearch struct {
+	// Fixed after construction.
+	old    *leafConn
+	ctx    context.Context
+	cancel context.CancelFunc
+	found  chan *leafHandshake // connections with an INFO
+
+	running    sync.WaitGroup            // stop ends these goroutines, and waits for them
+	acceptedAt atomic.Pointer[time.Time] // when the old hub's host has last accepted a connection
+
+	// Owned by the watcher.
+	isStarted bool
+	dials     *failover.Dials // nil unless the host has accepted the dial of startAtOldHub
+}
+
+// hubAttempt is the result of one dial of a search.
+type hubAttempt int
+
+const (
+	hubUnreachable hubAttempt = iota
+	hubSilent                 // the host has accepted the connection, but no INFO has followed
+	hubAnswered
+)
+
+func (lc *leafConn) newHubSearch() *hubSearch {
+	ctx, cancel := context.WithCancel(lc.leaves.lifetime)
+	return &hubSearch{old: lc, ctx: ctx, cancel: cancel, found: make(chan *leafHandshake)}
+}
+
+func (h *hubSearch) stop() {
+	h.cancel()
+	h.running.Wait()
+}
+
+// start starts the search, unless startAtOldHub has done that.
+func (h *hubSearch) start() {
+	if !h.isStarted {
+		h.running.Go(func() { h.findHub(nil) })
 	}
-	for address := old.next(all); ctx.Err() == nil; address = address.next(all) {
-		s, err := dialHub(ctx, l.remote.Load(), address)
-		if err == nil {
-			select {
-			case found <- s:
-			case <-ctx.Done():
-				_ = s.raw.Close()
+}
+
+// startAtOldHub starts the search, and reports whether the old hub's host accepts a connection. That dial would be the last
+// of the first round. It runs at the same time as the others, so that a dead host does not delay them.
+func (h *hubSearch) startAtOldHub() (isAccepted bool) {
+	early := make(chan hubAttempt, 1)
+	h.isStarted = true
+	h.running.Go(func() { h.findHub(early) })
+
+	now := time.Now()
+	rtt := min(h.old.raw.path.get().MinRTT, h.old.dialTime/2) // on a busy connection, each PONG may have been late
+	conn, err := h.dialOldHost(failover.AcceptWait(rtt))
+	if err != nil {
+		early <- hubUnreachable
+		return false
+	}
+	h.dials = &failover.Dials{Since: now}
+	h.running.Go(func() { early <- h.open(h.old.addr, conn, now) })
+	return true
+}
+
+// updateDials returns the evidence of the dials. It renews old evidence, because the search ends with its first answer,
+// and a power loss would cost the rest of a long wait.
+func (h *hubSearch) updateDials(now time.Time) failover.DialResult {
+	if h.dials == nil {
+		return failover.NoResult
+	}
+	h.dials.Update(now, *h.acceptedAt.Load())
+	if h.dials.IsDue(now) {
+		h.dials.Begin(now, failover.DialTimeout)
+		h.running.Go(func() {
+			conn, err := h.dialOldHost(failover.DialTimeout)
+			if err == nil {
+				h.open(h.old.addr, conn, now)
 			}
+		})
+	}
+	return h.dials.Result()
+}
+
+// poll returns a server that has already answered, or zero.
+func (h *hubSearch) poll() nextHub {
+	select {
+	case s := <-h.found:
+		return nextHub{s.addr, s}
+	default:
+		return nextHub{}
+	}
+}
+
+// findHub tries the addresses after the old one in turn, until a server answers. If early is not nil, it gets the result
+// of the first round's dial to the old hub.
+func (h *hubSearch) findHub(early <-chan hubAttempt) {
+	old, all := h.old.addr, h.addresses()
+	for address := old.next(all); h.ctx.Err() == nil; address = address.next(all) {
+		result := hubUnreachable
+		if early != nil && address.equal(old) {
+			result = <-early
+			early = nil
+		}
+		if result == hubUnreachable { // also after an early dial: the name may have another IP address
+			result = h.try(address)
+		}
+		if result == hubAnswered {
 			return
 		}
 		if !address.equal(old) { // wait only after a whole round
@@ -157,7 +246,54 @@ func (l *leaf) findHub(ctx context.Context, old hubAddress, oldIP string, found 
 		}
 		select {
 		case <-time.After(leafRetryFirst):
-		case <-ctx.Done():
+		case <-h.ctx.Done():
 		}
 	}
+}
+
+func (h *hubSearch) addresses() []hubAddress {
+	l, old := h.old.leaf, h.old.addr
+	isAlias := func(a hubAddress) bool { return a.url.Host == h.old.remote && !a.equal(old) } // old was reached by its name
+	all := slices.DeleteFunc(slices.Concat(l.configured, l.announcedHubs()), isAlias)
+	if !slices.ContainsFunc(all, old.equal) { // the cluster has stopped announcing it
+		all = append(all, old)
+	}
+	return all
+}
+
+func (h *hubSearch) try(address hubAddress) hubAttempt {
+	now := time.Now()
+	conn, err := dialHubHost(h.ctx, h.old.leaf.remote.Load(), address)
+	if err != nil {
+		return hubUnreachable
+	}
+	if conn.RemoteAddr().String() == h.old.remote {
+		h.acceptedAt.Store(new(time.Now()))
+	}
+	return h.open(address, conn, now)
+}
+
+// dialOldHost dials the IP address of the old connection. Its name could be slow to resolve, or lead to another host.
+func (h *hubSearch) dialOldHost(timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(h.ctx, timeout)
+	defer cancel()
+	conn, err := failover.DialPeer(ctx, h.old.raw)
+	if err == nil {
+		h.acceptedAt.Store(new(time.Now()))
+	}
+	return conn, err
+}
+
+// open sends conn to found after its INFO, or closes it.
+func (h *hubSearch) open(address hubAddress, conn net.Conn, dialedAt time.Time) hubAttempt {
+	s, err := openHub(h.ctx, h.old.leaf.remote.Load(), address, conn, dialedAt)
+	if err != nil {
+		return hubSilent
+	}
+	select {
+	case h.found <- s:
+	case <-h.ctx.Done():
+		_ = s.raw.Close()
+	}
+	return hubAnswered
 }

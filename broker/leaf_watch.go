@@ -76,8 +76,6 @@ func (s *leafSocket) Write(b []byte) (int, error) {
 // watchUntil sends PINGs to a silent peer, and closes the connection if the peer is stale. It returns after that,
 // or when ended is closed.
 func (lc *leafConn) watchUntil(ended <-chan struct{}) {
-	dials, stopDials := lc.startHubDials()
-	defer stopDials()
 	check := stale.NewPeerCheck(lc.detectionTime, time.Now())
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -98,7 +96,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		})
 		switch action {
 		case heartbeat.Dead:
-			resumed := lc.awaitStalePeer(lastRead, dials, ended)
+			resumed := lc.awaitStalePeer(lastRead, ended)
 			if !resumed {
 				lc.closeStale(ended)
 				return

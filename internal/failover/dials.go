@@ -25,6 +25,10 @@ const (
 	DialTimeout = 3500 * time.Millisecond
 )
 
+// AcceptWait returns how long a host has to accept a connection while its replacement waits. rtt is the round trip without
+// load. The TCP handshake needs only one, but the INFO of another server needs two anyway.
+func AcceptWait(rtt time.Duration) time.Duration { return 50*time.Millisecond + 2*rtt }
+
 // Dials derives the DialResult for one silence.
 //
 // NotAccepted is final. A host that returns was not only paused, and the old socket may still have data for it.

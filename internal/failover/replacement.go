@@ -18,6 +18,12 @@ func (s ServerID) isSame(other ServerID) bool {
 	return s.ID == other.ID
 }
 
+// RulesOutPauseOf reports whether an answer of s shows that an accepted connection is no sign of a pause of old. A wait
+// that the user has set also applies behind a load balancer. Then only the old process counts.
+func (s ServerID) RulesOutPauseOf(old ServerID, isPauseSet bool) bool {
+	return s.ID == old.ID || s.Address == old.Address && !isPauseSet
+}
+
 // Replacement decides when to close a stale connection after a server has answered on a new one.
 //
 // The stale connection may work again: its server may be paused, or the network interrupted for a moment. Both

@@ -12,5 +12,6 @@ import (
 func init() { testenv.InitLikeGVisor(fault.LikeGVisor) }
 
 func TestPauseLikeGVisor(t *testing.T) {
-	testenv.RunLikeGVisor(t, "TestLeafWaitsForPausedHub", "TestHubKeepsLeafNodeForSetWait")
+	testenv.RunLikeGVisor(t, "TestLeafWaitsForPausedHub", "TestHubKeepsLeafNodeForSetWait",
+		"TestLeafConnectionsToSilentHub", "TestLeafInNetworkCut")
 }

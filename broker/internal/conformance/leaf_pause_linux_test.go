@@ -5,6 +5,7 @@ package conformance
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"syscall"
@@ -21,6 +22,7 @@ import (
 // pausedHub accepts leaf nodes, and answers only their first PING. Its kernel acknowledges the others.
 type pausedHub struct {
 	url      string
+	listener *net.TCPListener
 	loggedIn chan net.Conn
 }
 
@@ -35,7 +37,7 @@ func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {
 	listener, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
-	hub := pausedHub{"nats-leaf://" + listener.Addr().String(), make(chan net.Conn, 1)}
+	hub := pausedHub{"nats-leaf://" + listener.Addr().String(), listener.(*net.TCPListener), make(chan net.Conn, 1)}
 	go func() { // ends with the listener, and with the leaf node's connection
 		for more := true; more; more = !isAlone {
 			conn, err := listener.Accept()
@@ -43,6 +45,7 @@ func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {
 				return
 			}
 			t.Cleanup(func() { _ = conn.Close() })
+			time.Sleep(pongDelay) // a distant hub has more time to accept a connection, which a busy machine needs
 			fmt.Fprintf(conn, `INFO {%s"headers":true,"server_id":%q}`+"\r\n", fields, hub.url)
 			for lines := bufio.NewScanner(conn); lines.Scan(); {
 				if strings.HasPrefix(lines.Text(), "CONNECT") {
@@ -102,6 +105,73 @@ func TestLeafWaitsForPausedHub(t *testing.T) {
 			}
 		})
 	}
+}
+
+// drainQueue empties the accept queue, and returns its length. A connection of its own marks the end.
+func (h pausedHub) drainQueue(t *testing.T) int {
+	marker, err := net.Dial("tcp", h.listener.Addr().String())
+	testenv.Must(t, err)
+	defer marker.Close()
+	for n := 0; ; n++ {
+		conn, err := h.listener.Accept()
+		testenv.Must(t, err)
+		testenv.Must(t, conn.Close())
+		if conn.RemoteAddr().String() == marker.LocalAddr().String() {
+			return n
+		}
+	}
+}
+
+func TestLeafConnectionsToSilentHub(t *testing.T) {
+	t.Parallel()
+	begin := func(t *testing.T, detection, wait time.Duration, otherURLs ...string) (pausedHub, net.Conn, *leafLog) {
+		hub := startPausedHub(t, "", true)
+		remote := broker.LeafRemote{URLs: append([]string{hub.url}, otherURLs...), DetectionTime: detection, PausedWait: wait}
+		_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{remote}})
+		return hub, testenv.Await(t, "the leaf node", hub.loggedIn), log
+	}
+	t.Run("a slow PONG causes none", func(t *testing.T) {
+		t.Parallel()
+		const detection = 4 * time.Second
+		staleAt := time.Now().Add(2*pongDelay + detection*9/10) // or later
+		hub, conn, log := begin(t, detection, 0)
+		time.Sleep(detection * 3 / 4) // the length of the silence
+		fmt.Fprint(conn, "PONG\r\n")
+		n := hub.drainQueue(t)
+		if time.Now().After(staleAt) {
+			t.Skip("this machine has delayed the PONG until the hub was stale")
+		}
+		if n != 0 {
+			t.Errorf("the hub got %d more connections: %s", n, log)
+		}
+	})
+	t.Run("the only hub gets one for each timeout", func(t *testing.T) {
+		t.Parallel()
+		const detection = time.Second
+		began := time.Now()
+		hub, _, log := begin(t, detection, 0)
+		log.await(t, "waiting for the paused server", 1)
+		time.Sleep(detection * 3 / 2) // the rest of the pause
+		n := hub.drainQueue(t)
+		limit := int(time.Since(began) / detection)
+		if n == 0 || n > limit || strings.Contains(log.String(), "lost the hub") {
+			t.Errorf("the hub got %d more connections, want 1 to %d: %s", n, limit, log)
+		}
+	})
+	t.Run("another hub answers", func(t *testing.T) {
+		t.Parallel()
+		other := startPausedHub(t, "", false)
+		hub, _, log := begin(t, time.Second, 1500*time.Millisecond, other.url)
+		log.await(t, "waiting for the paused server", 1)
+		log.await(t, "lost the hub", 1)
+		want := 0
+		if testenv.IsLikeGVisor() {
+			want = 1 // the only evidence of the pause
+		}
+		if n := hub.drainQueue(t); n != want {
+			t.Errorf("the hub got %d more connections, want %d: %s", n, want, log)
+		}
+	})
 }
 
 // leafProxy is a TCP proxy to a port for leaf nodes. After stall is closed, it discards the data, as for a dead server.
@@ -210,9 +280,9 @@ func TestLeafDetectsProxyByRoundTrips(t *testing.T) {
 	}
 }
 
-// setDropping makes the kernel drop all packets that arrive for a connection, or ends that.
-func setDropping(t *testing.T, conn net.Conn, drop bool) {
-	raw, err := conn.(syscall.Conn).SyscallConn()
+// setDropping makes the kernel drop all packets that arrive for a connection or a listener, or ends that.
+func setDropping(t *testing.T, socket io.Closer, drop bool) {
+	raw, err := socket.(syscall.Conn).SyscallConn()
 	testenv.Must(t, err)
 	testenv.Must(t, raw.Control(func(fd uintptr) {
 		if drop {
@@ -236,6 +306,7 @@ func TestLeafInNetworkCut(t *testing.T) {
 		conn = testenv.Await(t, "the leaf node", hub.loggedIn)
 		testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
 		setDropping(t, conn, true)
+		setDropping(t, hub.listener, true)
 		fmt.Fprint(conn, "LS+ a\r\n")
 		log.await(t, "lost the hub", 1)
 		return b, log, conn

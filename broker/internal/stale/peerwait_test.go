@@ -41,3 +41,41 @@ func TestPeerWait(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedDialEndsTheWaitForAHub(t *testing.T) {
+	now := time.Unix(100, 0)
+	for name, answered := range map[string]time.Time{"the only hub": {}, "another hub answers": now} {
+		w := PeerWait{Began: now, Replacement: failover.Replacement{
+			New: failover.ServerID{Address: "b"}, SilentSince: now, Answered: answered, MaxPause: time.Hour, Acknowledged: true,
+		}}
+		for dial, want := range map[failover.DialResult]bool{failover.Accepted: false, failover.NotAccepted: true} {
+			w.Dial = dial
+			isOver := w.Step(now, failover.TCP{})
+			if isOver != want {
+				t.Errorf("%s, result %d: the wait is over: %t", name, dial, isOver)
+			}
+		}
+	}
+}
+
+func TestSecondAnswer(t *testing.T) {
+	hub, other := failover.ServerID{Address: "a", ID: "1"}, failover.ServerID{Address: "b", ID: "2"}
+	balanced := failover.ServerID{Address: "a", ID: "3"}
+	for name, c := range map[string]struct {
+		first, second failover.ServerID
+		isSet, want   bool
+	}{
+		"the hub is second":             {other, hub, true, true},
+		"the hub is first":              {hub, other, false, false},
+		"the hub answers twice":         {hub, hub, false, false},
+		"a load balancer is second":     {other, balanced, false, true},
+		"a load balancer in a set wait": {other, balanced, true, false},
+	} {
+		w := PeerWait{Replacement: failover.Replacement{Old: hub, IsPauseSet: c.isSet}}
+		w.AddAnswer(time.Unix(1, 0), c.first)
+		isNew := w.AddAnswer(time.Unix(2, 0), c.second)
+		if isNew != c.want || w.Answered.Equal(time.Unix(2, 0)) != c.want {
+			t.Errorf("%s: the second answer counts: %t, since %v", name, isNew, w.Answered)
+		}
+	}
+}

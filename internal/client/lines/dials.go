@@ -51,13 +51,12 @@ func (m *Machine) updateDials() {
 }
 
 // isPauseRuledOut reports whether a server has answered at the old address, so that the silence
-// may have been a cut. A wait that the user has set also applies behind a load balancer. Then only
-// the old process counts.
+// may have been a cut.
 func (m *Machine) isPauseRuledOut() bool {
-	r := m.own.replacement
-	isBack := m.own.recheck.isBack() || r != nil && r.New.ID == r.Old.ID
-	hasAnswer := m.own.dials.hasAnswer || r != nil && r.New.Address == r.Old.Address
-	return isBack || hasAnswer && !m.facts.PausedWait.IsSet
+	r, isSet := m.own.replacement, m.facts.PausedWait.IsSet
+	bySearch := r != nil && r.New.RulesOutPauseOf(r.Old, isSet)
+	byRecheck := m.own.recheck.isBack() || m.own.dials.hasAnswer && !isSet
+	return bySearch || byRecheck
 }
 
 func (m *Machine) reportDialResult(r failover.DialResult) {

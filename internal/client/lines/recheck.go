@@ -7,13 +7,14 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/merge"
+	"vigil/internal/failover"
 	"vigil/internal/moment"
 )
 
 // RecheckWait returns Facts.RecheckWait for a line whose round trip without load is rtt. An INFO
 // needs two round trips, or three if TLS comes first. A login at another server takes about as
 // long, and runs at the same time.
-func RecheckWait(rtt time.Duration) time.Duration { return 50*time.Millisecond + 3*rtt }
+func RecheckWait(rtt time.Duration) time.Duration { return failover.AcceptWait(rtt) + rtt }
 
 // maxLateAnswer is how long a recheck continues after RecheckWait. The host does not wait for that.
 // But on a busy machine all servers answer late, and the old one may still be the first.
