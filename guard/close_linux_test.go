@@ -77,6 +77,7 @@ func TestCloseWaitsUntilTheServerHasRead(t *testing.T) {
 			mayExit <- "Close"
 		}()
 		awaitLastPing(t, c, 5)
+		testenv.Eventually(t, "the FIN", func() bool { return liveness.HasPeerClosed(c) })
 		backlog := strings.Repeat("MSG news 1 4\r\nPONG\r\n", 10_000)
 		testenv.MustGet[int](t)(io.WriteString(c, "PONG\r\n"+backlog))
 		if len(mayExit) > 0 {
@@ -122,7 +123,7 @@ func TestCloseCountsWhatTheServerHasNotRead(t *testing.T) {
 		nc, r, c := owingPong(t, hasTLS)
 		publish(t, nc, 1, 5)
 		go nc.Close()
-		testenv.Eventually(t, "Close", nc.IsClosed)
+		testenv.Eventually(t, "the FIN", func() bool { return liveness.HasPeerClosed(c) })
 		liveness.Below(c).Close()
 		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 5 {
 			t.Errorf("the event does not count 5 messages: %v", e)

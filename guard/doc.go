@@ -115,10 +115,10 @@
 // is full, the guard tries that for up to nats.FlusherTimeout, or 2 s if the server's machine seems
 // to be gone.
 //
-// If no PONG has confirmed the last published messages, Close then sends a PING, and waits for its
-// PONG. That usually takes one round trip. The wait ends after a second without progress, unless
-// the server is paused and owes an earlier PONG. Close then half-closes the socket: on a closed
-// one, a PONG would cause a reset, which discards the messages. An idle connection closes at once,
+// If no PONG has confirmed the last published messages, Close then sends a PING, half-closes the
+// socket, and waits for the PONG. That usually takes one round trip. On a closed socket, an earlier
+// PONG would cause a reset, which discards the messages. The wait ends after a second without
+// progress, unless the server is paused and owes such a PONG. An idle connection closes at once,
 // and so does one after Conn.Flush.
 //
 // Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
@@ -130,11 +130,12 @@
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard. It
 // drops its last buffer if that write times out.
 //
-// Only a PONG confirms messages. In three cases, the guard cannot get a last one. It then
-// half-closes, and waits until the server closes, too. The next event counts the messages after the
-// last PONG, although they have usually arrived:
+// Only a PONG confirms messages. In these cases, the guard cannot get a last one, and waits until
+// the server closes the connection. The next event counts the messages after the last PONG,
+// although they have usually arrived:
 //
-//   - Close on a WebSocket. Call Conn.Flush first, or use Conn.Drain.
+//   - Close on a WebSocket, or behind a proxy that ends both directions at the first FIN. Call
+//     Conn.Flush first, or use Conn.Drain.
 //   - Close with TLS and a nats.FlusherTimeout of 0. With that timeout, the guard does not see a
 //     Flush through TLS or a WebSocket either.
 //   - Conn.ForceReconnect. Call Conn.Flush first. It waits at most 2 s, and only 200 ms without

@@ -176,9 +176,8 @@ func (c *Conn) linger(wait liveness.CloseWait) {
 	state := c.closing()
 	// After a part of a message, the PING would become the rest of its payload.
 	if p := c.end.lastPing.Load(); p != nil && c.out.hasSentAll() && state.Linger(time.Now()) > 0 {
-		isAnswered := p.exchange(&c.Socket, func(pong <-chan struct{}) bool {
-			return wait.Await(c.Socket, &state, pong, c.end.readFailed)
-		})
+		pong := p.send(c.Socket)
+		isAnswered := wait.Await(c.Socket, &state, pong, c.end.readFailed)
 		if isAnswered {
 			c.confirmAll()
 			state.HasUnconfirmed = false

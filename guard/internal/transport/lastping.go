@@ -3,16 +3,13 @@ package transport
 import (
 	"bytes"
 	"io"
-	"net"
 	"sync"
 	"time"
 
 	"vigil/guard/internal/natsprivate"
+	"vigil/internal/client/liveness"
 	"vigil/internal/wire"
 )
-
-// alertTimeout limits the write of TLS's last alert. The server has just read all earlier data.
-const alertTimeout = 200 * time.Millisecond
 
 // lastPing follows the messages that are unconfirmed at the program's Close. Only its PONG proves
 // that the server has handled them. A FIN does not: a server that stops sends one, too, and so does
@@ -25,7 +22,6 @@ type lastPing struct {
 
 	// Guarded by mu.
 	unsent []byte // the PING, and then TLS's last alert
-	size   int    // of the PING
 	pong   <-chan struct{}
 }
 
@@ -37,7 +33,6 @@ func (p *lastPing) encodeLocked(stream io.Writer, flushes *natsprivate.Flushes, 
 	_, _ = stream.Write(bytes.Repeat([]byte(wire.PingLine), pings)) // keep cannot fail
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.size = len(p.unsent)
 	p.pong = flushes.ExpectPongsLocked(pings)
 }
 
@@ -47,19 +42,19 @@ func (p *lastPing) keep(b []byte) {
 	p.unsent = append(p.unsent, b...)
 }
 
-// exchange sends the PING, and returns the result of await. The caller must then end the socket.
-func (p *lastPing) exchange(socket net.Conn, await func(pong <-chan struct{}) bool) bool {
+// send does not wait. The caller must end the socket later.
+//
+// The FIN follows the PING at once. Until the server sees it, the connection gets its share of a
+// queue group's messages, and nats.go drops those.
+func (p *lastPing) send(socket liveness.Socket) (pong <-chan struct{}) {
 	p.mu.Lock()
-	ping, alert, pong := p.unsent[:p.size], p.unsent[p.size:], p.pong
-	p.mu.Unlock()
-
+	defer p.mu.Unlock()
+	unsent := p.unsent
 	_ = socket.SetWriteDeadline(time.Time{})
-	// Ends at the latest with the socket. If the write fails, so does nats.go's read.
-	go socket.Write(ping)
-	isAnswered := await(pong)
-	if isAnswered && len(alert) > 0 {
-		_ = socket.SetWriteDeadline(time.Now().Add(alertTimeout))
-		_, _ = socket.Write(alert)
-	}
-	return isAnswered
+	// Ends at the latest with the socket.
+	go func() {
+		_, _ = socket.Write(unsent) // after an error, nats.go's read fails, too
+		liveness.SendFIN(socket.Conn)
+	}()
+	return p.pong
 }

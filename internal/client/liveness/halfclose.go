@@ -112,12 +112,18 @@ type halfClosed struct {
 func halfClose(nc net.Conn, a *Activity) halfClosed {
 	a.isHalfClosed.Store(true)
 	_ = nc.SetDeadline(time.Unix(1, 0)) // ends a blocked Read or Write
-	h := halfClosed{nc: nc, activity: a}
-	if socket, ok := Below(nc).(interface{ CloseWrite() error }); ok {
-		err := socket.CloseWrite()
-		h.hasSentFIN = err == nil
+	hasSentFIN := SendFIN(nc)
+	return halfClosed{nc: nc, activity: a, hasSentFIN: hasSentFIN}
+}
+
+// SendFIN ends the output of the socket below nc. That fails if it has no method CloseWrite, or if the connection has ended.
+func SendFIN(nc net.Conn) (isSent bool) {
+	socket, ok := Below(nc).(interface{ CloseWrite() error })
+	if !ok {
+		return false
 	}
-	return h
+	err := socket.CloseWrite()
+	return err == nil
 }
 
 // drain discards the server's data until the server closes the connection, ctx ends, or limit is over. Then it closes the
