@@ -58,11 +58,11 @@ func TestLongPauseAfterAClientHasEnded(t *testing.T) {
 	testenv.Must(t, client.Send(pub("a", 1)+pub("a", 1)))
 	testenv.Must(t, client.Conn.(*net.TCPConn).CloseWrite())
 	p.awaitLog(t, "2 published messages may not have reached a server")
-	testenv.Must(t, server.Send(strings.Repeat("PONG\r\n", 1<<21))) // more than the kernel buffers, so a reset would end it
+	testenv.Must(t, server.Send("PONG\r\n"+strings.Repeat(msg(1000), 12<<10))) // more than the kernel buffers, so a reset would end it
 	if got := countLines(server, "PUB"); got != 2 {
 		t.Errorf("%d of 2 messages have arrived", got)
 	}
-	// The server has not closed its side, so a stop has no proof for the messages.
+	// The server has not answered the last PING, so a stop has no proof for the messages.
 	inBackground(func() { _ = p.stop() })
 	testenv.Await(t, "the beginning of the stop", p.shutdown.begun.Done())
 	p.shutdown.abort()

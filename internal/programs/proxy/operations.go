@@ -70,7 +70,7 @@ func (s *session) awaitLoginPing() {
 
 // relayServer passes the server's operations to the client, and returns the loss that has ended them.
 // discarded counts the messages that came after the FIN of a stop.
-func (s *session) relayServer() (loss *connection.Loss, discarded int64) {
+func (s *session) relayServer() (loss *connection.Loss, discarded int64, rest serverRest) {
 	r := newRelay(s.server.peer, wire.FromBroker, &s.proxy.buffers)
 	defer r.close()
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)
@@ -151,7 +151,7 @@ func (s *session) relayServer() (loss *connection.Loss, discarded int64) {
 	}
 	loss = lossOf(err, lastErr)
 	loss.Cause = liveness.CauseOfEnd(loss.Cause, s.server.inLameDuck.Load())
-	return loss, discarded
+	return loss, discarded, restOf(r)
 }
 
 // handleInfo handles an INFO after the first.

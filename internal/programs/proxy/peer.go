@@ -110,14 +110,19 @@ func (p *peer) closeWrite() {
 		_ = secure.CloseWrite() // the FIN follows in any case
 	}
 	if !p.spool.isLeft.Load() {
-		p.spool.sendFIN()
+		liveness.SendFIN(p.Conn)
 	}
 	p.writeErr = cmp.Or(p.writeErr, errAfterFIN)
 }
 
-// hasReadAll is called after the peer's FIN. With unread data, the peer would have sent a reset. But it may have closed
-// before the last data arrived.
-func (p *peer) hasReadAll() bool { return p.hasAckedAll() }
+// pingAndCloseWrite is closeWrite for a server. Only a PONG confirms the last messages: a server that stops discards its
+// input, and sends a FIN, too.
+func (p *peer) pingAndCloseWrite() {
+	if p.unconfirmed() > 0 {
+		p.writePing(newOwnPing())
+	}
+	p.closeWrite()
+}
 
 // hasAckedAll reports whether the output has ended, and the peer's kernel has all of it.
 func (p *peer) hasAckedAll() bool { return p.hasSentAll.Load() && !liveness.HasDataBeforeFIN(p.Conn) }
@@ -135,7 +140,7 @@ func (p *peer) ping() (answered <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.waiting == nil {
-		p.waiting = &ownPing{sent: time.Now(), end: liveness.NotWritten, answered: make(chan struct{})}
+		p.waiting = newOwnPing()
 		// Owned by the peer. Ends with the write, at the latest when the connection is closed.
 		go p.writePing(p.waiting)
 	}
@@ -187,6 +192,13 @@ func (p *peer) evidence() evidence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path, p.pings.answered > 0, p.sent.Messages > 0}
+}
+
+// pongsToConfirm is that of pingList, for all messages.
+func (p *peer) pongsToConfirm() (n int64, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pings.pongsToConfirm(p.sent)
 }
 
 // wasReset reports whether the peer has closed its socket with unread data. The kernel reports that only once: to the read

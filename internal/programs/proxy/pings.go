@@ -28,6 +28,20 @@ type ownPing struct {
 	answered chan struct{}    // closed at its PONG
 }
 
+func newOwnPing() *ownPing {
+	return &ownPing{sent: time.Now(), end: liveness.NotWritten, answered: make(chan struct{})}
+}
+
+// pongsToConfirm returns how many more PONGs confirm the messages in sent. ok is false if no own PING follows them.
+func (l *pingList) pongsToConfirm(sent connection.Tally) (n int64, ok bool) {
+	for _, p := range l.own {
+		if p.confirms == sent {
+			return p.number - l.answered, true
+		}
+	}
+	return 0, false
+}
+
 // addRelayed adds n PINGs of the other peer. before has all messages before the last of them.
 func (l *pingList) addRelayed(n int, before connection.Tally) {
 	l.written += int64(n)

@@ -36,6 +36,7 @@ type relay struct {
 	pending              batch // counts these operations
 	op                   wire.Op
 	lastKind             wire.Kind // of the last whole operation
+	isCut                bool      // the input has ended in a message that passes in pieces
 }
 
 // newRelay returns a relay without its fields to and onSend. A caller of next must call close in the end.
@@ -177,6 +178,7 @@ func (r *relay) passInPieces(length int) (err error) {
 		err = r.read(min(length, cap(r.buf)))
 	}
 	r.to.endMessage(err)
+	r.isCut = err != nil
 	return err
 }
 

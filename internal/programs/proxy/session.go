@@ -140,9 +140,9 @@ func (s *session) run() {
 
 // ending describes how the two relays of a session have ended.
 type ending struct {
-	loss       *connection.Loss // has ended the server's data
-	hasReadAll bool             // the server has read up to our FIN
-	discarded  int64            // its messages after the FIN of a stop
+	loss      *connection.Loss // has ended the server's data
+	rest      serverRest       // where that data has ended
+	discarded int64            // its messages after the FIN of a stop
 
 	clientErr error        // has ended the client's data
 	inStop    bool         // the proxy was stopping at that time
@@ -161,9 +161,7 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 	s.tasks.Go(s.watch)
 	s.tasks.Go(s.awaitStop)
 	s.tasks.Go(func() {
-		e.loss, e.discarded = s.relayServer()
-		isFIN := e.loss.Text == "" && connection.CauseOfError(e.loss.Err) == connection.CauseClosed
-		e.hasReadAll = isFIN && s.server.hasReadAll()
+		e.loss, e.discarded, e.rest = s.relayServer()
 		s.end(e.loss)
 		s.client.closeWrite()
 	})
@@ -183,7 +181,7 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 		s.proxy.status.cutOff(*s.identity.Load(), s.began)
 	}
 	isRefused := s.refuse(e.clientErr) // first, because the end of the server's connection closes the client's
-	s.tasks.Go(s.server.closeWrite)
+	s.tasks.Go(s.server.pingAndCloseWrite)
 	if isRefused || e.clientErr == errNoMemory {
 		s.cutoff.hasLostInput.Store(true)
 		s.startCutoff(nil)
@@ -208,14 +206,14 @@ func (s *session) finish(e ending) {
 	s.proxy.shutdown.undelivered.Add(undelivered)
 	switch {
 	case s.server.spool.isLeft.Load():
-		s.deliverSpool()
+		s.deliverSpool(e.rest)
 	case s.wasLostBeforeStop.Load():
 		s.noteLateMessages()
-	case !e.hasReadAll:
+	default:
 		s.reportUnconfirmed()
 		if s.mayServerReadLater(e) { // after a close, its first PONG would cause a reset
 			s.server.spool.leave(&s.proxy.spools)
-			s.deliverSpool()
+			s.deliverSpool(e.rest)
 		}
 	}
 }
@@ -234,14 +232,15 @@ func (s *session) mayServerReadLater(e ending) bool {
 }
 
 // deliverSpool waits for a paused server that was left. A stop waits with it, if messages depend on that.
-func (s *session) deliverSpool() {
+func (s *session) deliverSpool(rest serverRest) {
 	ctx := s.proxy.shutdown.begun
 	if s.server.unconfirmed() > 0 {
 		ctx = s.proxy.shutdown.aborted
 	}
-	hasReadAll := s.server.spool.deliver(ctx) && s.server.hasReadAll()
+	isConfirmed := false
+	s.server.spool.deliver(ctx, func() { isConfirmed = rest.awaitLastPong(s.server.peer, &s.proxy.buffers) })
 	switch {
-	case hasReadAll:
+	case isConfirmed:
 	case s.proxy.shutdown.hasBegun():
 		s.reportUnconfirmed()
 	default:

@@ -77,24 +77,18 @@ func (s *spool) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// deliver sends the rest of the output, and returns true when the server has read it. It gives up when ctx ends, or after
-// maxSpoolTime.
-func (s *spool) deliver(ctx context.Context) (isRead bool) {
+// deliver sends the rest of the output, calls read, and discards further input until the server closes the connection. It
+// gives up when ctx ends, or after maxSpoolTime.
+func (s *spool) deliver(ctx context.Context, read func()) {
 	ctx, cancel := context.WithTimeout(ctx, maxSpoolTime)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	_ = s.Conn.SetDeadline(time.Time{})
 	reserved := len(s.rest) * spoolBlock
-	_, writeErr := s.rest.WriteTo(s.Conn)
+	_, _ = s.rest.WriteTo(s.Conn) // after an error, the last PING gets no PONG
 	s.rest = nil
 	s.memory.free(reserved)
-	s.sendFIN()
-	_, readErr := io.Copy(io.Discard, s.Conn) // with unread data, the server would send a reset
-	return writeErr == nil && readErr == nil
-}
-
-func (s *spool) sendFIN() {
-	if tcp, ok := s.Conn.(interface{ CloseWrite() error }); ok {
-		_ = tcp.CloseWrite() // fails only if the connection has ended
-	}
+	liveness.SendFIN(s.Conn)
+	read()
+	_, _ = io.Copy(io.Discard, s.Conn)
 }
