@@ -274,7 +274,8 @@ func (c *Check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 		since = c.countFrom
 	}
 	waited := f.Now.Sub(since)
-	ourDataIsLost := f.TCP.Unacked > 0 && f.TCP.Backoff >= unheardBackoff
+	// A closed window raises Backoff, too, and it may still be high when the window opens.
+	ourDataIsLost := f.TCP.Unacked > 0 && f.TCP.Retransmits > 0 && f.TCP.Backoff >= unheardBackoff
 	arrived := f.Now.Add(-f.TCP.SinceData) // when data from the server last arrived
 	// The last data of a server that has died can come just after its last acknowledgement. So it must also be recent.
 	serverStillSends := arrived.After(since) && arrived.After(c.upload.ackedAt) && f.TCP.SinceData < bound*3/4

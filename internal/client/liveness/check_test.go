@@ -202,7 +202,7 @@ func TestOurDataDoesNotArrive(t *testing.T) {
 		c.Restart(heartbeat.Default().Detector(ago(time.Millisecond)), ago(tc.began), false)
 		c.upload.ackedAt = ago(2 * time.Second)
 		d := c.Step(Facts{Now: now, LastByte: now, Reading: true, Pings: Pings{Last: now, Unanswered: tc.many, Oldest: ago(tc.oldest)},
-			TCP: connection.TCPEvidence{Known: true, Unacked: tc.unacked, Backoff: tc.backoff, SinceData: tc.data, SinceAck: 2 * time.Second}})
+			TCP: connection.TCPEvidence{Known: true, Unacked: tc.unacked, Backoff: tc.backoff, Retransmits: tc.backoff, SinceData: tc.data, SinceAck: 2 * time.Second}})
 		if d.Loss == nil && tc.want != 0 || d.Loss != nil && d.Loss.Cause != tc.want {
 			t.Errorf("%s: %v", name, d.Loss)
 		}
@@ -283,10 +283,22 @@ func TestLastDataIsNoCutInOneDirection(t *testing.T) {
 		now := l.start.Add(2 * time.Second)
 		l.upload.ackedAt = now.Add(-1650 * time.Millisecond)
 		f := Facts{Now: now, LastByte: now.Add(-silence), Reading: true, Pings: Pings{Unanswered: 1, Oldest: l.start}}
-		f.TCP = connection.TCPEvidence{Known: true, Unacked: 1, Backoff: unheardBackoff, SinceData: silence, SinceAck: silence}
+		f.TCP = connection.TCPEvidence{Known: true, Unacked: 1, Backoff: unheardBackoff, Retransmits: unheardBackoff, SinceData: silence, SinceAck: silence}
 		if loss := l.findLoss(&f, l.Bound); loss == nil || (loss.Cause == connection.CauseUnheard) != isUnheard {
 			t.Errorf("after a silence of %v: %v", silence, loss)
 		}
+	}
+}
+
+// The whole machine has stalled during an upload. The server has just opened its window, and new segments are on their way.
+func TestBackoffOfAClosedWindowIsNoLoss(t *testing.T) {
+	const stall = 3 * time.Second
+	l := newLine(nil)
+	f := Facts{Now: l.start.Add(stall), LastByte: l.start, Reading: true, Pings: Pings{Unanswered: 1, Oldest: l.start}}
+	f.TCP = connection.TCPEvidence{Known: true, Unacked: 2, Backoff: unheardBackoff, SinceData: stall, SinceAck: 4 * time.Millisecond}
+	d := l.Step(f)
+	if d.Loss != nil {
+		t.Error(d.Loss)
 	}
 }
 
