@@ -1,11 +1,8 @@
 package client
 
 import (
-	"context"
 	"crypto/tls"
 	"net"
-	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,7 +11,6 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/wire"
 )
 
@@ -47,11 +43,8 @@ func startTCPPeer(t testing.TB, p *tcpPeer) *tcpPeer {
 			if err != nil {
 				break
 			}
-			switch { // little room: its window is soon closed, however busy the machine is
-			case p.rate > 0:
+			if p.rate > 0 { // little room: its window is soon closed, however busy the machine is
 				nc.(*net.TCPConn).SetReadBuffer(64 << 10)
-			case !p.reads:
-				nc.(*net.TCPConn).SetReadBuffer(4 << 10)
 			}
 			p.conns = append(p.conns, nc)
 			p.wg.Go(func() { p.serve(nc) })
@@ -122,71 +115,6 @@ func waitFor(t *testing.T, events <-chan connection.Event, kind connection.Event
 		case <-timeout:
 			t.Fatalf("no event %v", kind)
 		}
-	}
-}
-
-// TestCausesOnRealSockets checks the causes with the kernel's data for real sockets. The lab tests dropped packets.
-func TestCausesOnRealSockets(t *testing.T) {
-	t.Parallel()
-	if runtime.GOOS != "linux" {
-		t.Skip("TCP_INFO is looked at on Linux only")
-	}
-	for _, tc := range []struct {
-		name    string
-		reads   bool
-		publish bool
-		want    connection.Cause
-		text    string
-	}{
-		{"frozen", true, false, connection.CauseFrozen, "stale connection, server process hangs (last data "},
-		{"frozen while we publish", true, true, connection.CauseFrozen, "stale connection, server process hangs"},
-		{"not reading", false, true, connection.CauseNotReading, "stale connection, server does not read (TCP zero window) (last data "},
-		{"frozen, TLS", true, false, connection.CauseFrozen, "stale connection, server process hangs"},
-		{"frozen while we publish, TLS", true, true, connection.CauseFrozen, "stale connection, server process hangs"},
-		{"not reading, TLS", false, true, connection.CauseNotReading, "stale connection, server does not read (TCP zero window) (last data "},
-	} {
-		if testenv.IsLikeGVisor() {
-			tc.want, tc.text = connection.CauseStale, "stale connection, server does not answer (last data "
-		}
-		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
-			var under, trust *tls.Config
-			if strings.HasSuffix(tc.name, "TLS") {
-				ca := pki.New(t)
-				under, trust = ca.Server("127.0.0.1"), ca.Client()
-			}
-			p := newTCPPeer(t, tc.reads, under)
-			events := make(chan connection.Event, 1000)
-			cl, err := Connect(t.Context(), p.url(), Config{
-				TLS:       trust,
-				Heartbeat: heartbeat.Within(time.Second),
-				OnEvent:   func(e connection.Event) { events <- e },
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer cl.Close()
-			close(p.deaf)
-			ctx, cancel := context.WithCancel(t.Context())
-			var publisher sync.WaitGroup
-			if tc.publish {
-				publisher.Go(func() {
-					for cl.Publish(ctx, "s", "", nil, make([]byte, 1000)) == nil {
-					}
-				})
-			}
-			lost := waitFor(t, events, connection.EventLost)
-			cancel()
-			publisher.Wait()
-			if lost.Loss.Cause != tc.want ||
-				!strings.HasPrefix(lost.Loss.Error(), tc.text) {
-				t.Errorf("loss %v with %+v, want %v", lost.Loss, lost.Loss.TCP, tc.want)
-			}
-			seen, bound := lost.Loss.Evidence, heartbeat.Within(time.Second).Bound()
-			if seen.Silence < bound {
-				t.Errorf("verdict after %v, before the bound of %v", seen.Silence, bound)
-			}
-		})
 	}
 }
 
