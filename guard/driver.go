@@ -103,6 +103,7 @@ func (d *driver) addOwnFactsLocked(f *lines.Facts, now time.Time) {
 	g := d.guard
 	c := d.own
 	f.Lines[merge.Own].Server = g.known.server()
+	f.PausedWait = c.Path().PausedWait(g.cfg.PausedWait)
 	loss := c.StaleLoss()
 	if loss == nil {
 		return
@@ -111,7 +112,6 @@ func (d *driver) addOwnFactsLocked(f *lines.Facts, now time.Time) {
 	f.TCP = c.TCP()
 	f.NeedsDials = liveness.NeedsDials(c.Conn, c.Activity)
 	f.AcceptedAt = c.Activity.Dials.AcceptedAt()
-	f.PausedWait = c.Path().PausedWait(g.cfg.PausedWait)
 	f.IsRecovering = liveness.IsRecovering(c.Activity, loss, f.TCP, now)
 	f.RecheckWait = g.recheckOfLocked(c).wait
 	f.IsRefused = d.forProbe != nil && d.forProbe.IsRefused(now)

@@ -3,9 +3,23 @@ package guard
 import (
 	"errors"
 	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/guard/internal/natsprivate"
+	"vigil/internal/client/lines"
 )
+
+// PausedWaitOf returns how long the guard would wait for a pause of the server in use.
+func PausedWaitOf(nc *nats.Conn) time.Duration {
+	g := guardOf(nc)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var f lines.Facts
+	g.driver.addOwnFactsLocked(&f, time.Now())
+	return f.PausedWait.Length
+}
 
 // SimulateUnknownRelease makes the check of nats.go fail during a test, which must not be parallel.
 func SimulateUnknownRelease(t *testing.T) {

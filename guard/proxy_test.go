@@ -3,7 +3,9 @@ package guard_test
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
@@ -16,18 +18,36 @@ import (
 // These tests need the kernel's acknowledgements, so they run in real time.
 
 // A proxy acknowledges data for a dead server. By default, the guard does not wait for that server.
+func TestNoPausedWaitBehindProxy(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, server.Options{})
+	for url, want := range map[string]time.Duration{
+		s.ClientURL():       failover.DefaultPausedWait,
+		linkTo(t, s).Addr(): 0,
+	} {
+		nc, r := connectWith(t, url, guard.Config{Heartbeat: never})
+		r.await(connection.EventConnected, 1)
+		if got := guard.PausedWaitOf(nc); got != want {
+			t.Errorf("the wait for %s is %v, want %v", url, got, want)
+		}
+	}
+}
+
 func TestDeadServerBehindProxy(t *testing.T) {
 	t.Parallel()
 	first, second := startBroker(t), startBroker(t)
 	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
 	defer proxy.Close()
-	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick}, nats.DontRandomize())
+	_, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick}, nats.DontRandomize())
 	r.await(connection.EventConnected, 1)
 	testenv.Must(t, proxy.Vanish())
 	resumed := r.awaitMove("nats://" + proxy.Addr())
-	hasWaited := resumed.At.Sub(resumed.Loss.At) >= failover.DefaultPausedWait
-	if hasWaited || nc.ConnectedUrl() != second.URL() {
-		t.Errorf("not connected to the other server at once:\n%v", r)
+	if resumed.Server != second.URL() {
+		t.Errorf("connected to %s, want %s", resumed.Server, second.URL())
+	}
+	took := resumed.At.Sub(resumed.Loss.At)
+	if testenv.Long() && took >= failover.DefaultPausedWait { // this needs a quiet machine
+		t.Errorf("the move took %v", took)
 	}
 }
 

@@ -29,8 +29,11 @@ func TestSubscriberBehindProxy(t *testing.T) {
 	second.Heal(t)
 	testenv.Must(t, proxy.Vanish())
 	e := events.Nth(t, connection.EventResumed, 1)
-	hasWaited := e.At.Sub(e.Loss.At) >= failover.DefaultPausedWait
-	if hasWaited || e.Server != second.URL() {
-		t.Errorf("not connected to the other broker at once: %v", e)
+	if e.Server != second.URL() {
+		t.Errorf("not connected to the other broker: %v", e)
+	}
+	// This needs a quiet machine. Package client checks the wait in virtual time.
+	if took := e.At.Sub(e.Loss.At); testenv.Long() && took >= failover.DefaultPausedWait {
+		t.Errorf("the move took %v", took)
 	}
 }
