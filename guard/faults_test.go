@@ -57,7 +57,7 @@ func flood(t *testing.T, nc *nats.Conn, r *record, size int) (stop func()) {
 			}
 		}
 	}()
-	return func() { close(done); <-ended }
+	return sync.OnceFunc(func() { close(done); <-ended })
 }
 
 // A server vanishes while the program publishes and the socket is full. The blocked write holds nats.go's lock, which
@@ -79,6 +79,9 @@ func TestServerVanishesWhilePublishing(t *testing.T) {
 					t.Error("nothing is said of what may be lost")
 				}
 				b.Restart(t)
+				if !testenv.Long() { // on a busy machine, the flood would make the new server stale, too
+					stop()
+				}
 				r.awaitResumed(lost)
 				checkLoss(t, r)
 				stop()
