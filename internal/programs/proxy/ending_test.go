@@ -27,15 +27,27 @@ func TestServerThatHangsDuringTheLogin(t *testing.T) {
 
 func TestPausedServerGetsTheDataOfAClientThatHasEnded(t *testing.T) {
 	t.Parallel()
+	testEndInAPause(t, 120) // more than the server's socket takes, but the proxy's takes the rest: 128 KiB on macOS
+}
+
+// The proxy sees the client's end only after it has left the server, which takes lines.MaxSearch.
+func TestPausedServerGetsMoreThanTheSocketsTake(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	testEndInAPause(t, 2000)
+}
+
+// testEndInAPause lets a client publish count messages and end, while its only server is paused.
+func testEndInAPause(t *testing.T, count int) {
 	s := startFake(t, plainInfo, func(nc net.Conn) net.Conn {
 		_ = nc.(*net.TCPConn).SetReadBuffer(32 << 10)
 		return nc
 	})
 	p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
 	client, server := s.login(t, p)
+	s.isSilent.Store(true) // without TCP_INFO, an INFO would show that the old connection is cut off
 	inBackground(func() { countLines(client, "") })
 	p.events.Next(t, connection.EventLost)
-	const count = 120 // more than the server's socket takes, but the proxy's takes the rest: 128 KiB on macOS
 	testenv.Must(t, client.Send(strings.Repeat(pub("a", 1000), count)))
 	testenv.Must(t, client.Conn.(*net.TCPConn).CloseWrite())
 	p.awaitClients(t, 0)

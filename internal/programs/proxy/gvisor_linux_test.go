@@ -12,5 +12,6 @@ import (
 func init() { testenv.InitLikeGVisor(fault.LikeGVisor) }
 
 func TestPauseLikeGVisor(t *testing.T) {
-	testenv.RunLikeGVisor(t, "TestLongPauseAfterAClientHasEnded", "TestPausedServerThatWasLeftGetsAllMessages", "TestPauseCostsNoMessage")
+	testenv.RunLikeGVisor(t, "TestLongPauseAfterAClientHasEnded", "TestPausedServerThatWasLeftGetsAllMessages", "TestPauseCostsNoMessage",
+		"TestPausedServerGetsMoreThanTheSocketsTake")
 }

@@ -169,23 +169,22 @@ func TestWhichClientsAreMissing(t *testing.T) {
 }
 
 func TestClientThatStallsInItsLoginGetsNoPing(t *testing.T) {
-	t.Parallel()
-	s := startFake(t, plainInfo, nil)
-	p := start(t, Config{Servers: s.url})
-	stalled := rawconn.Dial(t, p.url)
-	testenv.Must(t, stalled.Send(hello))
-	server := s.accept(t)
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		stalled := p.dial(t)
+		testenv.Must(t, stalled.Send(hello))
+		server := s.accept(t)
 
-	handwritten := rawconn.Dial(t, p.url) // begins later, and needs no PING to log in
-	testenv.Must(t, handwritten.Send(hello+"SUB a 1\r\n"))
-	answerPings(s.accept(t))
-	awaitLine(t, handwritten, "PING")
+		handwritten := p.dial(t) // begins later, and needs no PING to log in
+		testenv.Must(t, handwritten.Send(hello+"SUB a 1\r\n"))
+		answerPings(s.accept(t))
+		awaitLine(t, handwritten, "PING")
 
-	testenv.Must(t, stalled.Send("PING\r\n"))
-	answerPings(server)
-	if got := awaitLine(t, stalled, "PONG"); strings.Contains(got, "PING") {
-		t.Errorf("got %q", got)
-	}
+		testenv.Must(t, stalled.Send("PING\r\n"))
+		answerPings(server)
+		if got := awaitLine(t, stalled, "PONG"); strings.Contains(got, "PING") {
+			t.Errorf("got %q", got)
+		}
+	})
 }
 
 func TestSocketOfAFailedLoginDoesNotHang(t *testing.T) {
