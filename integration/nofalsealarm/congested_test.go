@@ -13,6 +13,7 @@ import (
 	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/subscriber"
 )
 
@@ -30,7 +31,7 @@ func TestCongestedLink(t *testing.T) {
 		got := l.Collect(t, "numbers", "")
 		got.Await(t, 10)
 		var stale atomic.Int64
-		stock, err := nats.Connect(h.URL(), nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1),
+		stock, err := natsclient.Connect(h.URL(), nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1),
 			nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 				if err == nats.ErrStaleConnection {
 					stale.Add(1)

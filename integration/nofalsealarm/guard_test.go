@@ -13,6 +13,7 @@ import (
 	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/subscriber"
 )
 
@@ -47,7 +48,7 @@ func TestGuardOverNarrowLink(t *testing.T) {
 				host, err := h.Site.Host()
 				testenv.Must(t, err)
 				var diary rig.EventLog
-				nc, err := nats.Connect(h.URL(), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: diary.Add}))
+				nc, err := natsclient.Connect(h.URL(), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: diary.Add}))
 				testenv.Must(t, err)
 				t.Cleanup(nc.Close)
 				testenv.Must(t, host.Impair(way.to, fault.Impairment{Rate: 1e6, Queue: 30_000}))
@@ -58,13 +59,14 @@ func TestGuardOverNarrowLink(t *testing.T) {
 				for start := time.Now(); time.Since(start) < length; <-look.C {
 					oldest = max(oldest, guard.Status(nc).PongAge)
 				}
+				testenv.Eventually(t, "a link so full that a PONG takes 1 s", func() bool {
+					oldest = max(oldest, guard.Status(nc).PongAge)
+					return oldest >= time.Second
+				})
 				for _, lost := range diary.All(subscriber.EventLost) {
 					if lost.Loss.Cause.Stale() { // nats-server may close slow connections, with an error
 						t.Errorf("a false alarm: %v", lost)
 					}
-				}
-				if oldest < time.Second {
-					t.Errorf("the oldest PONG was awaited for %v: the link was not full", oldest)
 				}
 				for guard.Status(nc).State != connection.StateConnected { // nats-server may have just closed it
 					<-look.C

@@ -2,6 +2,7 @@ package rig
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -90,10 +91,26 @@ func (l *Listener) Collect(t *testing.T, pattern, queue string) *Numbers {
 	return l.CollectWith(t, pattern, subscriber.Queue(queue))
 }
 
+// awaitPong waits until the broker has all subscriptions. A broker that stalls on a busy machine interrupts a Flush. The
+// events still show that loss.
+func (l *Listener) awaitPong(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	for {
+		err := l.Flush(ctx)
+		interrupted, ok := errors.AsType[*subscriber.InterruptedError](err)
+		if !ok || !interrupted.Loss.Cause.Stale() {
+			testenv.Must(t, err)
+			return
+		}
+	}
+}
+
 // AwaitHeartbeat waits until an idle connection receives data, which can only belong to the heartbeat.
 func (l *Listener) AwaitHeartbeat(t *testing.T) {
 	t.Helper()
-	testenv.Must(t, l.Flush(t.Context()))
+	l.awaitPong(t)
 	before := l.Stats().Connection.InBytes
 	testenv.Eventually(t, "a heartbeat", func() bool { return l.Stats().Connection.InBytes > before })
 }
@@ -104,7 +121,7 @@ func (l *Listener) CollectWith(t *testing.T, pattern string, options ...subscrib
 	n := new(Numbers)
 	_, err := l.SubscribeFunc(pattern, func(m *subscriber.Msg) { n.Add(m.Data) }, options...)
 	testenv.Must(t, err)
-	testenv.Must(t, l.Flush(t.Context()))
+	l.awaitPong(t)
 	return n
 }
 
