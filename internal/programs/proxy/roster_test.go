@@ -178,6 +178,7 @@ func TestClientThatStallsInItsLoginGetsNoPing(t *testing.T) {
 		testenv.Must(t, handwritten.Send(hello+"SUB a 1\r\n"))
 		answerPings(s.accept(t))
 		awaitLine(t, handwritten, "PING")
+		time.Sleep(firstServerPing + hangTime) // an unused connection gets its first PING later
 
 		testenv.Must(t, stalled.Send("PING\r\n"))
 		answerPings(server)
