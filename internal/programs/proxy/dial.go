@@ -59,7 +59,7 @@ func (d *dialer) searchHost() search.Host[*server] {
 		targets = func(ctx context.Context) []search.Target { return d.servers.shuffledTargets(ctx, seed) }
 	}
 	return search.Host[*server]{
-		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true,
+		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true, Pace: d.servers.pace,
 		Targets: targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
 	}
 }

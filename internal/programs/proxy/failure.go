@@ -9,6 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/search"
 )
 
 // An address that has failed comes last for firstPenalty. That time doubles with each further failure, until the server
@@ -18,6 +19,7 @@ const firstPenalty, maxPenalty = 10 * time.Second, 10 * time.Minute
 // failure has the failures of one address. The zero value has none.
 type failure struct {
 	at      time.Time // of the latest
+	since   time.Time // of the first one that neither an INFO nor the end of a penalty has followed; else zero
 	penalty time.Duration
 	inLogin bool // one of them came after the INFO, so another INFO proves nothing
 	wasFull bool // at one of them
@@ -25,6 +27,9 @@ type failure struct {
 
 // add returns f with another failure. Those within the penalty count as one, because many clients fail together.
 func (f failure) add(now time.Time) failure {
+	if f.since.IsZero() || f.latest(now).IsZero() {
+		f.since = now
+	}
 	if f.latest(now).IsZero() {
 		f.penalty = min(max(2*f.penalty, firstPenalty), maxPenalty)
 	}
@@ -38,6 +43,19 @@ func (f failure) latest(now time.Time) time.Time {
 		return time.Time{}
 	}
 	return f.at
+}
+
+// quickAttempts is how long an address may fail until all searches slow down, as a single one would.
+const quickAttempts = 2 * time.Second
+
+// pace limits the attempts of each search at the address. A search begins with quick ones, and each reconnect of a client
+// begins a search. Without this limit, a server that hangs would get three connections for each of the client's.
+func (f failure) pace(now time.Time) search.Pace {
+	isFailing := !f.since.IsZero() && !f.latest(now).IsZero()
+	if isFailing && now.Sub(f.since) >= quickAttempts {
+		return search.SlowPace
+	}
+	return search.NormalPace
 }
 
 // failedLogin describes a session that has ended before the server's first PONG.

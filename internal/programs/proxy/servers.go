@@ -151,6 +151,13 @@ func (l *serverList) wasFull(address string) bool {
 	return l.failures[address].wasFull
 }
 
+// pace is search.Host.Pace.
+func (l *serverList) pace(t search.Target) search.Pace {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failures[t.Address].pace(time.Now())
+}
+
 // markServing records that a server answers a client, and not only with its INFO.
 func (l *serverList) markServing(address string) {
 	l.mu.Lock()
@@ -180,7 +187,10 @@ func (l *serverList) silentURLs(old *server) (urls []string) {
 func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.failures[address].inLogin {
+	if f := l.failures[address]; f.inLogin {
+		f.since = time.Time{}
+		l.failures[address] = f
+	} else {
 		delete(l.failures, address)
 	}
 	l.connectTime, l.requireTLS = took, l.requireTLS || hasTLS
