@@ -34,6 +34,8 @@ type entry struct {
 	// pos is the offset of the message in block.bytes, or, if isLarge, its index in block.large.
 	pos     uint32
 	isLarge bool
+
+	isFromSpare bool // only set for a request
 }
 
 func (e *entry) len() int { return int(e.subject) + int(e.reply) + int(e.header) + int(e.data) }
@@ -88,11 +90,12 @@ func (b *block) release() {
 // add copies a message into the block, since the reader reuses the memory of op. It reports false if the message does
 // not fit; the caller then needs another block. A message larger than a quarter of the block gets its own memory if
 // the free space is too small.
-func (b *block) add(op *wire.Op) bool {
+func (b *block) add(op *wire.Op, isFromSpare bool) bool {
 	body := op.Content[:len(op.Content)-len("\r\n")]
 	e := entry{
 		subject: uint32(len(op.Subject)), reply: uint32(len(op.Reply)),
 		header: uint32(op.HeaderLen), data: uint32(len(body) - op.HeaderLen),
+		isFromSpare: isFromSpare,
 	}
 	n := e.len()
 	e.isLarge = n > cap(b.bytes)-len(b.bytes)

@@ -36,7 +36,26 @@ type Msg struct {
 	HeaderErr error
 
 	// Fixed after construction.
-	client *client.Client // nil if there is no Reply
+	origin *origin // nil if there is no Reply
+}
+
+// origin describes how a request has arrived. Messages share the values, which keeps a Msg small.
+type origin struct {
+	client      *client.Client
+	isFromSpare bool
+}
+
+type origins struct{ own, spare origin }
+
+func newOrigins(c *client.Client) origins {
+	return origins{own: origin{client: c}, spare: origin{client: c, isFromSpare: true}}
+}
+
+func (o *origins) of(e *entry) *origin {
+	if e.isFromSpare {
+		return &o.spare
+	}
+	return &o.own
 }
 
 // Clone returns a copy that shares no memory with m.
@@ -72,7 +91,7 @@ func (m *Msg) Respond(ctx context.Context, data []byte) error {
 
 // RespondMsg does the same as Respond, with a header.
 func (m *Msg) RespondMsg(ctx context.Context, header Header, data []byte) error {
-	if m.Reply == "" || m.client == nil {
+	if m.Reply == "" || m.origin == nil {
 		return ErrNoReply
 	}
 	if err := subject.Check(m.Reply); err != nil {
@@ -85,6 +104,6 @@ func (m *Msg) RespondMsg(ctx context.Context, header Header, data []byte) error 
 		}
 		block = wire.AppendHeader(nil, header)
 	}
-	m.client.SetOnlyAcks(false)
-	return m.client.Reply(ctx, m.Reply, block, data)
+	m.origin.client.SetOnlyAcks(false)
+	return m.origin.client.Reply(ctx, m.Reply, block, data, m.origin.isFromSpare)
 }

@@ -41,7 +41,7 @@ func newQueue(t testing.TB, cfg Config, opts ...Option) *queue {
 // read simulates one read of the connection with these payloads.
 func (q *queue) read(payloads ...string) {
 	for _, p := range payloads {
-		q.receive(message("s", "", "", p))
+		q.collect(message("s", "", "", p), false)
 	}
 	q.subscriber.queueRead()
 }
@@ -52,7 +52,7 @@ func message(subject, reply, header, data string) *wire.Op {
 
 // consumer returns the receiver of a loop.
 func (q *queue) consumer() *receiver {
-	return &receiver{queue: q.queue, reuse: q.opts.reuse}
+	return &receiver{queue: q.queue, origins: new(newOrigins(nil)), reuse: q.opts.reuse}
 }
 
 // takeAll returns the queued payloads.
@@ -83,7 +83,7 @@ func TestDefaultQueueTakesAPublishersBacklog(t *testing.T) {
 		backlog := client.DefaultAwayBuffer / len(fmt.Sprintf("PUB s %d\r\n%s\r\n", size, payload))
 		op := message("s", "", "", payload)
 		for i := range backlog {
-			q.receive(op)
+			q.collect(op, false)
 			if i%1000 == 0 {
 				q.subscriber.queueRead()
 			}
@@ -245,6 +245,22 @@ func TestMemoryOfQueuedMessages(t *testing.T) {
 	}
 }
 
+func TestEachRequestKeepsItsLine(t *testing.T) {
+	q := newQueue(t, Config{})
+	areFromSpare := []bool{false, true, false}
+	for _, isFromSpare := range areFromSpare {
+		q.collect(message("s", "r", "", ""), isFromSpare)
+	}
+	q.subscriber.queueRead()
+	r := q.consumer()
+	for i, want := range areFromSpare {
+		r.next()
+		if got := r.message().Clone().origin.isFromSpare; got != want {
+			t.Errorf("request %d: isFromSpare is %v", i, got)
+		}
+	}
+}
+
 // Messages do not share memory: appending to one does not change another. Their memory is not reused
 // without the option Reuse.
 func TestMessagesShareNoMemory(t *testing.T) {
@@ -252,8 +268,8 @@ func TestMessagesShareNoMemory(t *testing.T) {
 	r := q.consumer()
 	var all []*Msg
 	for range 20 {
-		q.receive(message("s", "r", "NATS/1.0\r\nk: v\r\n\r\n", "abc"))
-		q.receive(message("s", "", "", strings.Repeat("y", 9000)))
+		q.collect(message("s", "r", "NATS/1.0\r\nk: v\r\n\r\n", "abc"), false)
+		q.collect(message("s", "", "", strings.Repeat("y", 9000)), false)
 		q.subscriber.queueRead()
 		for ok, _, _ := r.next(); ok; ok, _, _ = r.next() {
 			m := r.message()
@@ -287,7 +303,7 @@ func TestAllocations(t *testing.T) {
 		op := message("s", "", "", strings.Repeat("x", 128))
 		got := testing.AllocsPerRun(50, func() {
 			for range 400 {
-				q.receive(op)
+				q.collect(op, false)
 			}
 			q.subscriber.queueRead()
 			for ok, _, _ := r.next(); ok; ok, _, _ = r.next() {
@@ -369,7 +385,7 @@ func BenchmarkQueue(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				for range perRead {
-					q.receive(d)
+					q.collect(d, false)
 				}
 				q.subscriber.queueRead()
 				for ok, _, _ := r.next(); ok; ok, _, _ = r.next() {

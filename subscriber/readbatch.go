@@ -19,6 +19,10 @@ const shrinkAbove = 1 << 16
 
 // receive is called by the connection's reader for each message. The reader reuses the memory of op.
 func (s *Subscription) receive(op *wire.Op) {
+	s.collect(op, len(op.Reply) > 0 && s.subscriber.client.IsFromSpare())
+}
+
+func (s *Subscription) collect(op *wire.Op, isFromSpare bool) {
 	in := &s.readBatch
 	if in.received >= s.opts.maxMessages {
 		return // it was in flight when the broker received the UNSUB
@@ -28,7 +32,7 @@ func (s *Subscription) receive(op *wire.Op) {
 		s.subscriber.subsInRead = append(s.subscriber.subsInRead, s)
 		in.blocks = append(in.blocks, newBlock(0))
 	}
-	for !in.blocks[len(in.blocks)-1].add(op) {
+	for !in.blocks[len(in.blocks)-1].add(op, isFromSpare) {
 		in.blocks = append(in.blocks, newBlock(min(len(in.blocks), blockSizes-1)))
 	}
 }

@@ -3,7 +3,6 @@ package subscriber
 import (
 	"time"
 
-	"vigil/internal/client"
 	"vigil/internal/jsapi"
 	"vigil/internal/wire"
 )
@@ -12,7 +11,7 @@ import (
 type receiver struct {
 	// Fixed after construction.
 	queue    *msgQueue
-	client   *client.Client
+	origins  *origins
 	reuse    bool // return the queue's memory, not copies
 	isReplay bool // the messages come from a stream
 
@@ -136,7 +135,8 @@ func (r *receiver) message() *Msg {
 		d, _ := jsapi.ParseDelivery(reply)
 		m.Sequence = d.StreamSeq
 	} else if len(reply) > 0 {
-		m.Reply, m.client = string(reply), r.client
+		m.Reply = string(reply)
+		m.origin = r.origins.of(&r.block.entries[r.index])
 	}
 	if len(header) > 0 {
 		h, status, err := wire.ParseHeader(header)

@@ -65,7 +65,7 @@ func (r *replay) handleDelivery(op *wire.Op, d *jsapi.Delivery) {
 	endsRedelivery := r.redelivery.handleDelivery(d)
 	r.mu.Unlock()
 	if kind == newDelivery {
-		r.sub.receive(op)
+		r.sub.collect(op, false)
 	}
 	if wake || endsRedelivery {
 		signal(r.wake)

@@ -23,11 +23,12 @@ import (
 // called concurrently.
 type Subscriber struct {
 	// Fixed after construction.
-	cfg    Config
-	client *client.Client
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
-	sharer // for publisher.From
+	cfg     Config
+	client  *client.Client
+	origins origins
+	ctx     context.Context // canceled by Close
+	cancel  context.CancelFunc
+	sharer  // for publisher.From
 
 	// Owned by the connection's reader.
 	pauseBudget pauseBudget
@@ -75,6 +76,7 @@ func Connect(ctx context.Context, url string, cfg Config) (*Subscriber, error) {
 		s.cancel()
 		return nil, err
 	}
+	s.origins = newOrigins(s.client)
 	s.client.SetOnlyAcks(true) // until Respond or publisher.From
 	return s, nil
 }

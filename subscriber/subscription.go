@@ -75,7 +75,7 @@ func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Msg, error] {
 // forEach is the loop behind Messages, Channel and handlers. A message counts as handled when yield returns, even if
 // it panics. With reuse, the message is valid only until then; otherwise it is a copy.
 func (s *Subscription) forEach(ctx context.Context, reuse bool, yield func(*receiver, *Msg, error) bool) {
-	r := receiver{queue: s.queue, client: s.subscriber.client, reuse: reuse, isReplay: s.replay != nil}
+	r := receiver{queue: s.queue, origins: &s.subscriber.origins, reuse: reuse, isReplay: s.replay != nil}
 	isDurable := s.replay != nil && s.replay.opts.isDurable // the broker waits for an ack of each message
 	isHandling := false
 	defer func() {

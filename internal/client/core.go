@@ -21,9 +21,9 @@ type core struct {
 	cancel context.CancelFunc
 	wake   chan struct{} // has a value when the supervisor must check the lines
 
-	leftBehind sync.WaitGroup       // the work for old connections: a paused server may still read them, or they need a reset
-	counters   counters             // atomic, or guarded by mu
-	replyLine  atomic.Pointer[conn] // the spare line while it delivers in place of the own one, or nil
+	leftBehind sync.WaitGroup // the work for old connections: a paused server may still read them, or they need a reset
+	counters   counters       // atomic, or guarded by mu
+	replyLines replyLines     // atomic
 
 	// mu guards the fields below, and most fields of the parts. It is held only for short operations in memory, never
 	// during I/O and never while waiting.
@@ -47,6 +47,35 @@ func newCore(cfg Config) *core {
 	}
 	co.ctx, co.cancel = context.WithCancel(context.Background())
 	return co
+}
+
+// replyLines shows when replies use the spare line. Each field is that line, or nil.
+type replyLines struct {
+	// inDoubt takes all replies: the own server may be dead.
+	inDoubt atomic.Pointer[conn]
+	// ahead takes the replies to its own requests, until the own line has brought their copies. A merge stays open for a
+	// while after a doubt, and the own server may die in that time.
+	ahead atomic.Pointer[conn]
+}
+
+// lineFor returns nil for the own line.
+func (l *replyLines) lineFor(isFromSpare bool) *conn {
+	c := l.inDoubt.Load()
+	if c == nil && isFromSpare {
+		return l.ahead.Load()
+	}
+	return c
+}
+
+func (l *replyLines) clear() {
+	l.inDoubt.Store(nil)
+	l.ahead.Store(nil)
+}
+
+// remove is called when c has ended.
+func (l *replyLines) remove(c *conn) {
+	l.inDoubt.CompareAndSwap(c, nil)
+	l.ahead.CompareAndSwap(c, nil)
 }
 
 // serverLimits has the limits of the server that was used last.

@@ -143,6 +143,9 @@ func (b *batch) merge(from merge.Side, op *wire.Op) {
 	if needsKey {
 		isNew, hold = b.sub.merged.Receive(from, keyOf(op), len(op.Subject)+len(op.Reply)+len(op.Content), b.now())
 	}
+	if isNew && needsKey && from == merge.Spare {
+		b.rx.replyLines.ahead.Store(b.line)
+	}
 	if isNew {
 		b.deliver(op)
 	}
@@ -166,9 +169,6 @@ func (b *batch) deliver(op *wire.Op) {
 	s := b.sub
 	b.count++
 	b.uncounted++
-	if len(op.Reply) > 0 {
-		b.routeReplies()
-	}
 	s.handler(op)
 	if s.limited.Load() {
 		b.addDelivered()
@@ -176,19 +176,10 @@ func (b *batch) deliver(op *wire.Op) {
 	}
 }
 
-// routeReplies makes replies use the line that delivers a request. A merge stays open for a while after a doubt, and
-// either server may die in that time.
-func (b *batch) routeReplies() {
-	replyLine := &b.rx.replyLine
-	switch {
-	case b.line == nil: // the comparison has selected the line
-	case b.line != b.rx.delivery.spare:
-		if replyLine.Load() != nil { // a load is cheaper than a store
-			replyLine.Store(nil)
-		}
-	case b.sub.merged.IsMerged():
-		replyLine.Store(b.line)
-	}
+// IsFromSpare reports whether the spare line delivers the present message, before the own line. Only a handler may call it.
+func (rx *receiver) IsFromSpare() bool {
+	b := rx.delivery.batch
+	return b.line != nil && b.line == rx.delivery.spare && b.sub.merged.IsMerged()
 }
 
 func (b *batch) deliverHeld(s *subscription, m *heldMessage) {

@@ -36,7 +36,7 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event, from origin) (subs []r
 	cl.delayMessages(from, c, time.Now())
 	cl.own, cl.next = c, nil
 	c.out.isOwn.Store(true)
-	cl.replyLine.Store(nil)
+	cl.replyLines.clear()
 	c.wakeWriter() // for queued messages
 	cl.echo.lost = 0
 	cl.away.end()

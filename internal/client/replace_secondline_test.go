@@ -25,6 +25,8 @@ type twoServers struct {
 	*cluster
 	sid  string
 	sent []time.Time // when each message was sent; its payload is its index
+
+	isFromSpare atomic.Bool // of the last message
 }
 
 func withTwoServers(t *testing.T, cfg Config, lines Lines, test func(c *twoServers)) {
@@ -51,6 +53,7 @@ func withTwoServers(t *testing.T, cfg Config, lines Lines, test func(c *twoServe
 
 func (c *twoServers) subscribe(lines Lines, subject string) (sid string) {
 	sid, err := c.client.SubscribeOn(lines, subject, "", func(op *wire.Op) {
+		c.isFromSpare.Store(c.client.IsFromSpare())
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.got = append(c.got, strings.TrimRight(string(op.Payload()), " "))
@@ -454,7 +457,7 @@ func TestMaximumOnTwoLines(t *testing.T) {
 func TestReplyInDoubt(t *testing.T) {
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		reply := func(text string) {
-			if err := c.client.Reply(c.t.Context(), "inbox", nil, []byte(text)); err != nil {
+			if err := c.client.Reply(c.t.Context(), "inbox", nil, []byte(text), false); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -490,7 +493,7 @@ func TestReplyAfterFalseDoubt(t *testing.T) {
 					if !slices.Contains(c.received(), "request") {
 						c.t.Error("the request has not arrived")
 					}
-					testenv.Must(c.t, c.client.Reply(c.t.Context(), "inbox", nil, []byte("reply")))
+					testenv.Must(c.t, c.client.Reply(c.t.Context(), "inbox", nil, []byte("reply"), c.isFromSpare.Load()))
 					time.Sleep(10 * time.Millisecond)
 					if got, err := survivor.conn(0).payloads(); err != nil || !slices.Equal(got, []string{"reply"}) {
 						c.t.Errorf("the server of the request got %q, %v", got, err)
@@ -499,6 +502,25 @@ func TestReplyAfterFalseDoubt(t *testing.T) {
 			})
 		}
 	}
+}
+
+// With allow_responses, a server refuses the reply to a request that it has not sent.
+func TestOtherRepliesStayOnTheOwnLine(t *testing.T) {
+	withTwoServers(t, Config{Heartbeat: heartbeat.Within(time.Hour)}, Always, func(c *twoServers) {
+		c.feed(time.Second, 10*time.Millisecond)
+		c.stall(1500 * time.Millisecond)
+		time.Sleep(1700 * time.Millisecond)
+		c.other.conn(0).send("MSG s " + c.sid + " inbox 7\r\nrequest\r\n")
+		time.Sleep(10 * time.Millisecond)
+		if !c.isFromSpare.Load() {
+			t.Error("the second line has not delivered the request")
+		}
+		testenv.Must(c.t, c.client.Reply(c.t.Context(), "inbox", nil, []byte("earlier job"), false))
+		time.Sleep(10 * time.Millisecond)
+		if got, err := c.peer.conn(0).payloads(); err != nil || len(got) != 1 {
+			t.Errorf("the own server got %q, %v", got, err)
+		}
+	})
 }
 
 func TestCloseWithTwoLines(t *testing.T) {
@@ -589,7 +611,7 @@ func TestSettleAfterReplyOnSecondLine(t *testing.T) {
 			if isCut {
 				c.net.Cut(c.other.addr)
 			}
-			if err := c.client.Reply(c.t.Context(), "inbox", nil, nil); err != nil {
+			if err := c.client.Reply(c.t.Context(), "inbox", nil, nil, false); err != nil {
 				t.Fatal(err)
 			}
 			time.AfterFunc(10*time.Millisecond, func() { c.client.Unsubscribe(c.sid, 0) })

@@ -121,11 +121,13 @@ func (l *spareLine) compare(own *conn, round merge.Round) merge.Summary {
 
 	merges := cl.delivery.merges
 	sum := merges.Compare(b.now())
-	switch {
-	case round.InDoubt[merge.Own] && sum.Complete > 0:
-		cl.replyLine.Store(l.conn) // before a handler can get a held request
-	case !sum.OwnOwes:
-		cl.replyLine.Store(nil)
+	var replyLine *conn
+	if round.InDoubt[merge.Own] && sum.Complete > 0 {
+		replyLine = l.conn
+	}
+	cl.replyLines.inDoubt.Store(replyLine) // before a handler can get a request
+	if !sum.OwnOwes {
+		cl.replyLines.ahead.Store(nil)
 	}
 	merges.Finish()
 	if !isNeeded && len(merges.Awake()) == 0 {

@@ -51,7 +51,7 @@ func TestWaitBeginsAtTheFirstMessageForSubscribers(t *testing.T) {
 		if err := r.client.Flush(short); err != nil {
 			r.t.Fatal(err)
 		}
-		if err := r.client.Reply(short, "answers", nil, []byte("reply")); err != nil {
+		if err := r.client.Reply(short, "answers", nil, []byte("reply"), false); err != nil {
 			r.t.Fatal(err)
 		}
 		if err := r.client.Publish(short, "$JS.ACK.S.c.1.1.1.0.0", "", nil, []byte("ack")); err != nil {
@@ -72,7 +72,7 @@ func TestWaitBeginsAtTheFirstMessageForSubscribers(t *testing.T) {
 func TestQueuedReplyCausesNoWait(t *testing.T) {
 	bubble(t, Config{}, func(r *rig) {
 		r.stop()
-		if err := r.client.Reply(r.t.Context(), "answers", nil, []byte("reply")); err != nil {
+		if err := r.client.Reply(r.t.Context(), "answers", nil, []byte("reply"), false); err != nil {
 			r.t.Fatal(err)
 		}
 		r.restart("new")

@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// Reply publishes the answer to a request, as Publish does. While the spare line delivers, the answer is sent there:
-// the server in use may be dead. It can then overtake messages that were published before.
-func (tx *sender) Reply(ctx context.Context, subject string, header, payload []byte) error {
+// Reply publishes the answer to a request, as Publish does. isFromSpare is the result of IsFromSpare for that request.
+// While the server in use may be dead, the answer uses the spare line. It can then overtake earlier messages.
+func (tx *sender) Reply(ctx context.Context, subject string, header, payload []byte, isFromSpare bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	isQueued := tx.offerReply(subject, header, payload)
+	isQueued := tx.offerReply(subject, header, payload, isFromSpare)
 	if isQueued {
 		return nil
 	}
@@ -36,8 +36,8 @@ func (tx *sender) replyReceipt() *Receipt {
 }
 
 // offerReply queues a message on the spare line, if that delivers and can take the message.
-func (tx *sender) offerReply(subject string, header, payload []byte) bool {
-	c := tx.replyLine.Load()
+func (tx *sender) offerReply(subject string, header, payload []byte, isFromSpare bool) bool {
+	c := tx.replyLines.lineFor(isFromSpare)
 	if c == nil {
 		return false
 	}
@@ -45,7 +45,7 @@ func (tx *sender) offerReply(subject string, header, payload []byte) bool {
 	defer tx.mu.Unlock()
 	n := len(subject) + len(header) + len(payload) + pubOverhead
 	isAccepted := int64(len(header)+len(payload)) <= c.info.MaxPayload && (len(header) == 0 || c.info.Headers) && len(subject) < longSub
-	if tx.replyLine.Load() != c || tx.isSealed || !isAccepted || c.out.replies.size >= tx.cfg.OutBuffer {
+	if tx.replyLines.lineFor(isFromSpare) != c || tx.isSealed || !isAccepted || c.out.replies.size >= tx.cfg.OutBuffer {
 		return false
 	}
 	before := c.out.replies.size
@@ -67,7 +67,7 @@ func (tx *sender) awaitReplies(ctx context.Context) error {
 
 // requeueReplies queues the replies that c has not sent for the connection in use. c has ended. mu is held.
 func (tx *sender) requeueReplies(c *conn) {
-	tx.replyLine.CompareAndSwap(c, nil)
+	tx.replyLines.remove(c)
 	for _, ch := range slices.Backward(c.out.replies.chunks) {
 		tx.out.pushFront(ch)
 	}
