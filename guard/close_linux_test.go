@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -91,6 +92,31 @@ func TestCloseWaitsUntilTheServerHasRead(t *testing.T) {
 			t.Errorf("the connection has not ended in order: %v", err)
 		}
 	})
+}
+
+// TLS 1.2 returns the last data together with io.EOF, if both arrive in one read.
+func TestLastPongBeforeTheAlertOfTLS12(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	secure := ca.Server("127.0.0.1")
+	secure.MaxVersion = tls.VersionTLS12
+	url, paused := startPausingServer(t, secure)
+	nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, nats.Secure(ca.Client()))
+	c := testenv.Await(t, "the login", paused)
+	publish(t, nc, 1, 5)
+	go nc.Close()
+	data := testenv.MustGet[[]byte](t)(io.ReadAll(c))
+
+	raw := testenv.MustGet[syscall.RawConn](t)(liveness.Below(c).(*net.TCPConn).SyscallConn())
+	testenv.Must(t, raw.Control(func(fd uintptr) {
+		testenv.Must(t, syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_CORK, 1))
+	}))
+	pongs := strings.Repeat("PONG\r\n", strings.Count(string(data), "PING"))
+	testenv.MustGet[int](t)(io.WriteString(c, pongs))
+	c.Close()
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 0 {
+		t.Errorf("the event counts messages that have arrived: %v", e)
+	}
 }
 
 // A server that stops discards its input, writes its backlog, and closes. A load balancer without a server does the same.
@@ -209,8 +235,8 @@ func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
 			options = append(options, nats.Secure(ca.Client()))
 		}
 		url := startServer(t, config).ClientURL()
-		for range 10 {
-			nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, options...)
+		for i := range 10 {
+			nc, r := connectWith(t, url, guard.Config{Heartbeat: never}, append(options, nats.RetryOnFailedConnect(i%2 == 0))...)
 			began := time.Now()
 			publish(t, nc, 1, 1)
 			nc.Close()

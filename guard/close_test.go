@@ -1,9 +1,13 @@
 package guard_test
 
 import (
+	"bufio"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
+	"io"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +19,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // opaqueDialer returns connections that have only the methods of net.Conn.
@@ -104,3 +109,39 @@ func TestFailedFlushConfirmsNothing(t *testing.T) {
 		})
 	}
 }
+
+// With TLS, nats.go's reader ends at the server's alert, and never reads the FIN.
+func TestCloseEndsWithTheServersTLS(t *testing.T) {
+	runInVirtualTime(t, "without a PONG", func(t *testing.T) {
+		ca := pki.New(t)
+		own, peer := net.Pipe()
+		go func() {
+			c := tls.Server(peer, ca.Server("127.0.0.1"))
+			defer c.Close()
+			fmt.Fprint(c, `INFO {"tls_required":true,"max_payload":1024}`+"\r\n")
+			lines := bufio.NewScanner(c)
+			for lines.Scan() && !strings.HasPrefix(lines.Text(), "PUB") {
+				if lines.Text() == "PING" {
+					fmt.Fprint(c, "PONG\r\n")
+				}
+			}
+			_, _ = io.Copy(io.Discard, c)
+		}()
+		nc, r := connectWith(t, "tls://127.0.0.1", guard.Config{Heartbeat: never},
+			nats.SetCustomDialer(pipeDialer{own}), nats.Secure(ca.Client()), nats.TLSHandshakeFirst())
+		synctest.Wait()
+		publish(t, nc, 1, 3)
+		began := time.Now()
+		nc.Close()
+		if took := time.Since(began); took > 0 {
+			t.Errorf("Close took %v", took)
+		}
+		if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 3 {
+			t.Errorf("%v, want 3 unconfirmed messages", e)
+		}
+	})
+}
+
+type pipeDialer struct{ conn net.Conn }
+
+func (d pipeDialer) Dial(string, string) (net.Conn, error) { return d.conn, nil }

@@ -51,7 +51,7 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	}
 	g.mu.Lock()
 	g.numDials++
-	isInConnect := g.numDials == 1 || !g.hasConnected() && !g.hooks.options.RetryOnFailedConnect
+	isInConnect := g.isInConnectLocked()
 	g.recordFailedLoginLocked()
 	if nc := g.client.Conn(); nc != nil { // nats.MaxReconnects may come after guard.Option
 		continueAfterRefusals(&nc.Opts)
@@ -77,6 +77,14 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	c := transport.New(transportHost{g}, g.client, d)
 	g.onDialled(c)
 	return c, nil
+}
+
+// isInConnectLocked reports whether nats.Connect surely waits for the latest dial. With
+// RetryOnFailedConnect, it returns after at least one dial for each URL.
+func (g *guard) isInConnectLocked() bool {
+	o := g.hooks.options
+	isFirstRound := g.numDials <= max(1, len(o.Servers))
+	return !g.hasConnected() && (isFirstRound || !o.RetryOnFailedConnect)
 }
 
 // recordFailedLoginLocked is called when nats.go dials. If its last attempt has failed in the

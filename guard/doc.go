@@ -130,12 +130,13 @@
 // Before that, nats.go's own Close waits for a blocked write, as it does without the guard. It
 // drops its last buffer if that write times out.
 //
-// Only a PONG confirms messages. In these cases, the guard cannot get a last one, and waits until
-// the server closes the connection. The next event counts the messages after the last PONG,
-// although they have usually arrived:
+// Only a PONG confirms messages. In these cases, the guard gets no last one. The next event then
+// counts the messages after the last PONG, although they have usually arrived:
 //
 //   - Close on a WebSocket, or behind a proxy that ends both directions at the first FIN. Call
 //     Conn.Flush first, or use Conn.Drain.
+//   - Close after a write has timed out, or if a backlog from the server delays the PONG for longer
+//     than the wait.
 //   - Close with TLS and a nats.FlusherTimeout of 0. With that timeout, the guard does not see a
 //     Flush through TLS or a WebSocket either.
 //   - Conn.ForceReconnect. Call Conn.Flush first. It waits at most 2 s, and only 200 ms without
@@ -229,7 +230,7 @@
 //
 // The guard reads private fields of nats.go by reflection: the write buffer, the TLS version, the
 // login and TLS name of each server, the subscriptions, and the consumer of a Consume. If a release
-// lacks one, the guard works without it. After Close, it adds its last PING to nats.go's list.
+// lacks one, the guard works without it. During Close, it adds its last PING to nats.go's list.
 // [Subscribe] also writes private fields of its subscription, and the extra connection's counter of
 // subscription IDs. Except within testing/synctest, it first tries these writes on a connection in
 // memory. If nats.go reacts differently, it makes an unprotected Conn.Subscribe, and

@@ -171,7 +171,29 @@ func LastErrorLocked(nc *nats.Conn, fallback error) error {
 // HasFatalErrorLocked reports whether nats.go may be closing nc because of its last error.
 func HasFatalErrorLocked(nc *nats.Conn) bool {
 	err := LastErrorLocked(nc, nil)
-	return err != nil && !errors.Is(err, nats.ErrSlowConsumer)
+	matches := func(target error) bool { return errors.Is(err, target) }
+	return err != nil && !slices.ContainsFunc(transientErrors, matches)
+}
+
+// transientErrors stay the last error of a connection that still works.
+var transientErrors = []error{
+	nats.ErrSlowConsumer,
+	nats.ErrPermissionViolation,
+	nats.ErrMaxSubscriptionsExceeded,
+	nats.ErrBadHeaderMsg,
+}
+
+// AfterReader calls f in a goroutine when the reader of nc has ended, unless that cannot be seen.
+// nc must be closed.
+func AfterReader(nc *nats.Conn, f func()) {
+	goroutines := field[sync.WaitGroup](reflect.ValueOf(nc), "wg")
+	if goroutines == nil {
+		return
+	}
+	go func() {
+		goroutines.Wait()
+		f()
+	}()
 }
 
 // StreamLocked returns the writer for operations, which includes TLS. It returns nil for a

@@ -33,6 +33,9 @@
 //	Conn.pongs and Conn.ws, together with mu, conn, status and bw
 //	  for:      seeing the PONG for the program's own Flush, and for a last PING in Close
 //	  without:  Close waits for the server's FIN, and counts the messages after the guard's PONG
+//	Conn.wg
+//	  for:      seeing that TLS has ended before that PONG
+//	  without:  Close waits as long as for a silent server
 //	Subscription.mu, Subscription.dropped (of an ordinary subscription)
 //	  for:      the number of dropped messages after the subscription has ended
 //	  without:  Stats.Dropped may lack its last drops, and guard.Subscription.Dropped is 0 then

@@ -176,6 +176,7 @@ func (c *Conn) linger(wait liveness.CloseWait) {
 	state := c.closing()
 	// After a part of a message, the PING would become the rest of its payload.
 	if p := c.end.lastPing.Load(); p != nil && c.out.hasSentAll() && state.Linger(time.Now()) > 0 {
+		natsprivate.AfterReader(c.client.Conn(), c.end.failRead) // TLS ends without a failed Read
 		pong := p.send(c.Socket)
 		isAnswered := wait.Await(c.Socket, &state, pong, c.end.readFailed)
 		if isAnswered {

@@ -111,7 +111,13 @@ func (c *Conn) TCP() connection.TCPEvidence { return liveness.TCPInfo(c.Conn, c.
 
 // Read is called by nats.go, TLS or the WebSocket.
 func (c *Conn) Read(b []byte) (int, error) {
+	if p := c.end.lastPing.Load(); p != nil && len(p.tail) > 0 {
+		return p.readTail(b), nil
+	}
 	n, err := c.read(b)
+	if p := c.end.lastPing.Load(); p != nil && n > 0 && !c.IsPlain() {
+		n = p.keepTail(b[:n])
+	}
 	if n > 0 && !c.HasTriedLogin() {
 		c.observeLoginRead(b[:n])
 	}

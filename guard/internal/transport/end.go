@@ -28,6 +28,7 @@ type endState struct {
 	// isLeftToClose is set when Close begins to send the held data. Close has its own time limit,
 	// and an end by the watcher would discard the rest of that data.
 	isLeftToClose atomic.Bool
+	isFinal       atomic.Bool              // the last write of nats.go's Close was seen, perhaps before the close signal
 	lastPing      atomic.Pointer[lastPing] // nil until the program's Close needs one
 
 	// Fixed after construction.

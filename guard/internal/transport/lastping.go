@@ -11,6 +11,9 @@ import (
 	"vigil/internal/wire"
 )
 
+// maxAlertSize is more than the record of a TLS alert has with any cipher.
+const maxAlertSize = 128
+
 // lastPing follows the messages that are unconfirmed at the program's Close. Only its PONG proves
 // that the server has handled them. A FIN does not: a server that stops sends one, too, and so does
 // a load balancer that has lost its server.
@@ -18,6 +21,8 @@ import (
 // TLS must encrypt the PING before nats.go closes it. But nats.go holds its lock then, and the
 // socket may be full. So lastPing keeps all further writes, and the transport sends them later.
 type lastPing struct {
+	tail []byte // of the last read; owned by nats.go's reader
+
 	mu sync.Mutex
 
 	// Guarded by mu.
@@ -40,6 +45,23 @@ func (p *lastPing) keep(b []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.unsent = append(p.unsent, b...)
+}
+
+// keepTail returns how much of a read nats.go may get now. It gets the rest from readTail.
+//
+// If TLS 1.2 has the server's last alert in its buffer, it returns the PONG together with io.EOF.
+// nats.go then ignores the PONG.
+func (p *lastPing) keepTail(data []byte) (n int) {
+	n = max(1, len(data)-maxAlertSize)
+	p.tail = bytes.Clone(data[n:])
+	return n
+}
+
+// readTail reads one byte, so that TLS gets no more than the record that it needs.
+func (p *lastPing) readTail(b []byte) (n int) {
+	n = copy(b, p.tail[:1])
+	p.tail = p.tail[n:]
+	return n
 }
 
 // send does not wait. The caller must end the socket later.

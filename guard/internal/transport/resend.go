@@ -30,7 +30,7 @@ func (c *Conn) keepUnflushed() {
 	nc := c.client.Conn()
 	// nats.go holds its lock if it closes a transport to reconnect. After the program's Close, it
 	// may not hold it, and no next transport needs the buffer.
-	natsHoldsLock := nc != nil && !c.client.IsClosed()
+	natsHoldsLock := nc != nil && !c.client.IsClosed() && !c.end.isFinal.Load()
 	if !natsHoldsLock || !c.CanResend() {
 		return
 	}

@@ -138,8 +138,11 @@ func (c *Conn) afterFlushLocked() {
 		log.hasMissedWrite = true
 	case !flushes.IsClosedLocked():
 		log.addWriteLocked(flushes, c.client.Conn())
-	case !log.hasMissedWrite:
-		c.prepareLastPingLocked(flushes, log.maxUnanswered)
+	default:
+		c.end.isFinal.Store(true)
+		if !log.hasMissedWrite {
+			c.prepareLastPingLocked(flushes, log.maxUnanswered)
+		}
 	}
 }
 
