@@ -76,7 +76,8 @@
 // and before Conn.Close, it still reads what was sent to it. Those messages arrive late, after
 // newer ones. Every other silent server gets a reset, and the messages in the socket are discarded.
 // A connection of your dialer needs the methods CloseWrite and SetLinger, or NetConn. Otherwise it
-// can only be closed.
+// can only be closed. If it hides its socket, the guard cannot see the data that waits in the
+// kernel. A slow server can then look dead during a large upload.
 //
 // # Blocked writes
 //
@@ -246,7 +247,7 @@
 //
 // Core NATS delivers at most once. Without a connection a subscriber misses messages, and data that
 // nats.go had written when the server died may be lost. On systems without TCP_INFO, such as macOS
-// or gVisor, the guard does not know why a server is silent. There it changes to another server as
-// soon as a login works. While a write is blocked, only the progress of that write shows that the
-// server is alive.
+// or gVisor, the guard does not know why a server is silent. There a server counts as paused if its
+// machine accepts a new connection. While a write is blocked, only the progress of that write shows
+// that the server is alive.
 package guard

@@ -142,7 +142,7 @@ func TestGuardKeepsItsLastLine(t *testing.T) {
 	wantAll := g.feed(extra)
 	var witness eventlog.Log
 	slower := guard.Config{Heartbeat: heartbeat.Within(3 * time.Second), OnEvent: witness.Add}
-	t.Cleanup(testenv.MustGet[*nats.Conn](t)(nats.Connect(extra.URL(), guard.Option(slower))).Close)
+	t.Cleanup(testenv.MustGet[*nats.Conn](t)(nats.Connect(extra.URL(), nats.Timeout(testenv.Patience), guard.Option(slower))).Close)
 
 	extra.RefuseConnects(t)
 	own.Crash(t)

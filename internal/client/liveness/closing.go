@@ -57,13 +57,15 @@ func (c Closing) Linger(now time.Time) time.Duration {
 // otherwise a full close loses no more than in nats.go, and no goroutine waits for a dead server.
 func (c Closing) staysAfterWait(now time.Time) bool {
 	linger := c.Linger(now)
-	return linger > 0 && (linger <= MaxCloseWait || c.expectsPong())
+	isUnreachable := c.Stale == nil && hasUnansweredRepeats(c.TCP)
+	return linger > 0 && !isUnreachable && (linger <= MaxCloseWait || c.expectsPong())
 }
 
 func (c Closing) expectsPong() bool { return c.Stale != nil || !c.Asked.IsZero() }
 
+// isCutOff needs a stale connection. Before that, a few lost packets look the same, and TCP would repair them.
 func (c Closing) isCutOff(now time.Time) bool {
-	return c.TCP.Known && c.IsLate(now) && !c.LooksPaused(now)
+	return c.TCP.Known && c.Stale != nil && !c.LooksPaused(now)
 }
 
 // IsLate reports whether the server is late with a PONG.
@@ -76,7 +78,7 @@ func (c Closing) LooksPaused(now time.Time) bool {
 	if c.Stale != nil {
 		return MayBePaused(c.Stale, c.Stale.TCP, c.Dial) // a later cut does not count: a full close would only lose more
 	}
-	isUnanswered := c.TCP.Unacked > 0 && c.TCP.Backoff > 0 && !c.TCP.ZeroWindow
+	isUnanswered := c.TCP.Unacked > 0 && c.TCP.Retransmits > 0 && !c.TCP.ZeroWindow
 	isReachable := c.TCP.Known && !isUnanswered && !hasUnansweredRepeats(c.TCP)
 	return c.IsLate(now) && (isReachable || c.Dial == failover.Accepted)
 }
