@@ -179,7 +179,8 @@ func (b *batch) deliver(op *wire.Op) {
 // IsFromSpare reports whether the spare line delivers the present message, before the own line. Only a handler may call it.
 func (rx *receiver) IsFromSpare() bool {
 	b := rx.delivery.batch
-	return b.line != nil && b.line == rx.delivery.spare && b.sub.merged.IsMerged()
+	wasHeld := b.line == nil
+	return wasHeld || b.line == rx.delivery.spare && b.sub.merged.IsMerged()
 }
 
 func (b *batch) deliverHeld(s *subscription, m *heldMessage) {

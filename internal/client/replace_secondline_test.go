@@ -504,6 +504,21 @@ func TestReplyAfterFalseDoubt(t *testing.T) {
 	}
 }
 
+// The doubt ends before the reply, but the main server has not sent the request.
+func TestReplyToAHeldRequest(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		c.feed(time.Second, 10*time.Millisecond)
+		c.stall(200 * time.Millisecond)
+		c.other.conn(0).send("MSG s " + c.sid + " inbox 7\r\nrequest\r\n")
+		time.Sleep(400 * time.Millisecond)
+		testenv.Must(c.t, c.client.Reply(c.t.Context(), "inbox", nil, []byte("reply"), c.isFromSpare.Load()))
+		time.Sleep(10 * time.Millisecond)
+		if got, err := c.other.conn(0).payloads(); err != nil || len(got) != 1 {
+			t.Errorf("the second server got %q, %v", got, err)
+		}
+	})
+}
+
 // With allow_responses, a server refuses the reply to a request that it has not sent.
 func TestOtherRepliesStayOnTheOwnLine(t *testing.T) {
 	withTwoServers(t, Config{Heartbeat: heartbeat.Within(time.Hour)}, Always, func(c *twoServers) {

@@ -126,8 +126,8 @@ func (l *spareLine) compare(own *conn, round merge.Round) merge.Summary {
 		replyLine = l.conn
 	}
 	cl.replyLines.inDoubt.Store(replyLine) // before a handler can get a request
-	if !sum.OwnOwes {
-		cl.replyLines.ahead.Store(nil)
+	if replyLine != nil || !sum.OwnOwes {
+		cl.replyLines.ahead.Store(replyLine)
 	}
 	merges.Finish()
 	if !isNeeded && len(merges.Awake()) == 0 {
