@@ -117,10 +117,10 @@
 // to be gone.
 //
 // If no PONG has confirmed the last published messages, Close then sends a PING, half-closes the
-// socket, and waits for the PONG. That usually takes one round trip. On a closed socket, an earlier
-// PONG would cause a reset, which discards the messages. The wait ends after a second without
-// progress, unless the server is paused and owes such a PONG. An idle connection closes at once,
-// and so does one after Conn.Flush.
+// socket, and waits for the PONG. That usually takes one round trip. After a full close, any data
+// from the server would cause a reset, which discards the messages. The wait ends after a second
+// without progress, unless the server is paused and owes the PONG for an earlier PING. An idle
+// connection closes at once, and so does one after Conn.Flush.
 //
 // Conn.Close waits at most 5 s for both steps together. A nats.ClosedHandler from before [Option]
 // is called after that wait. The event Closed counts the messages that may be lost in Unconfirmed.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
@@ -45,4 +46,25 @@ func TestHangingServerGetsOneConnectionForEachAttempt(t *testing.T) {
 			t.Errorf("%d connections, want at most %d", got, want)
 		}
 	})
+}
+
+func TestOnlyLastingFailuresSlowTheSearch(t *testing.T) {
+	began := time.Unix(100, 0)
+	once := failure{}.add(began)
+	lasting := once.add(began.Add(quickAttempts))
+	for name, tt := range map[string]struct {
+		failure failure
+		after   time.Duration
+		want    search.Pace
+	}{
+		"none":      {failure{}, 0, search.NormalPace},
+		"one":       {once, 5 * time.Second, search.NormalPace},
+		"lasting":   {lasting, 5 * time.Second, search.SlowPace},
+		"long ago":  {lasting, time.Hour, search.NormalPace},
+		"a new one": {lasting.add(began.Add(time.Hour)), time.Hour, search.NormalPace},
+	} {
+		if got := tt.failure.pace(began.Add(tt.after)); got != tt.want {
+			t.Errorf("%s: pace %d, want %d", name, got, tt.want)
+		}
+	}
 }

@@ -45,14 +45,14 @@ func (f failure) latest(now time.Time) time.Time {
 	return f.at
 }
 
-// quickAttempts is how long an address may fail until all searches slow down, as a single one would.
+// quickAttempts is how long an address may fail until the searches for new clients slow down.
 const quickAttempts = 2 * time.Second
 
 // pace limits the attempts of each search at the address. A search begins with quick ones, and each reconnect of a client
 // begins a search. Without this limit, a server that hangs would get three connections for each of the client's.
 func (f failure) pace(now time.Time) search.Pace {
 	isFailing := !f.since.IsZero() && !f.latest(now).IsZero()
-	if isFailing && now.Sub(f.since) >= quickAttempts {
+	if isFailing && f.at.Sub(f.since) >= quickAttempts {
 		return search.SlowPace
 	}
 	return search.NormalPace

@@ -194,7 +194,7 @@ func (p *peer) evidence() evidence {
 	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path, p.pings.answered > 0, p.sent.Messages > 0}
 }
 
-// pongsToConfirm is that of pingList, for all messages.
+// pongsToConfirm returns how many more PONGs confirm all sent messages.
 func (p *peer) pongsToConfirm() (n int64, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
