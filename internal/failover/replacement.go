@@ -101,5 +101,6 @@ func (r *Replacement) isPaused(tcp TCP) bool {
 	if !tcp.Known {
 		return r.Acknowledged && r.Dial == Accepted
 	}
-	return r.Acknowledged && (tcp.Unacked == 0 || tcp.Backoff < GoneAfter)
+	isGone := tcp.Backoff >= GoneAfter && tcp.IsUnanswered() // a closed window raises Backoff, too
+	return r.Acknowledged && !isGone
 }

@@ -22,3 +22,22 @@ func TestUploadAfterPauseIsNotForgotten(t *testing.T) {
 		}
 	}
 }
+
+func TestBackoffOfAClosedWindowDoesNotEndAPause(t *testing.T) {
+	now := time.Unix(100, 0)
+	for name, c := range map[string]struct {
+		tcp  TCP
+		want bool
+	}{
+		"the window is closed":       {TCP{Known: true, Unacked: 1, Backoff: 4, SinceAck: time.Second, WindowClosed: true}, false},
+		"the window has just opened": {TCP{Known: true, Unacked: 2, Backoff: 4, SinceAck: 4 * time.Millisecond}, false},
+		"the link loses packets":     {TCP{Known: true, Unacked: 2, Backoff: GoneAfter - 1, SinceAck: time.Second}, false},
+		"the host is gone":           {TCP{Known: true, Unacked: 2, Backoff: GoneAfter, SinceAck: 2 * time.Second}, true},
+	} {
+		r := Replacement{Old: ServerID{Address: "a"}, New: ServerID{Address: "b"}, Acknowledged: true, Answered: now, MaxPause: time.Minute}
+		isDue := r.Due(now, c.tcp)
+		if isDue != c.want {
+			t.Errorf("%s: the connection is closed: %t", name, isDue)
+		}
+	}
+}

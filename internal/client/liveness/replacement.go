@@ -38,6 +38,6 @@ func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence, dial failov
 	d.Dial = dial
 	return d.Due(now, failover.TCP{
 		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,
-		Backoff: tcp.Backoff, Probes: tcp.Probes, SinceAck: tcp.SinceAck, RTT: tcp.RTT,
+		Backoff: tcp.Backoff, Probes: tcp.Probes, WindowClosed: tcp.ZeroWindow, SinceAck: tcp.SinceAck, RTT: tcp.RTT,
 	})
 }

@@ -11,7 +11,9 @@ import (
 func TestReplacement(t *testing.T) {
 	a, b := ServerID{Address: "10.0.0.1:4222", ID: "A"}, ServerID{Address: "10.0.0.2:4222", ID: "B"}
 	acked := connection.TCPEvidence{Known: true, RTT: time.Millisecond}
-	lost := connection.TCPEvidence{Known: true, RTT: time.Millisecond, Unacked: 1, Backoff: 3}
+	lost := connection.TCPEvidence{Known: true, RTT: time.Millisecond, Unacked: 1, Backoff: 3, SinceAck: 2 * time.Second}
+	full := lost
+	full.ZeroWindow = true
 	start := time.Now()
 	for _, tc := range []struct {
 		name   string
@@ -58,6 +60,8 @@ func TestReplacement(t *testing.T) {
 			func(time.Duration) connection.TCPEvidence { return acked }, 5 * time.Second},
 		{"another server, old one reads nothing", b, connection.CauseNotReading, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return acked }, 5 * time.Second},
+		{"another server, old one has no space for a segment", b, connection.CauseNotReading, 2 * time.Second,
+			func(time.Duration) connection.TCPEvidence { return full }, 5 * time.Second},
 		{"another server, old one paused, then its host gone", b, connection.CauseFrozen, 2 * time.Second,
 			func(since time.Duration) connection.TCPEvidence {
 				if since < time.Second {
