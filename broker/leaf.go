@@ -16,6 +16,7 @@ import (
 //	config_leafremote.go   LeafRemote and its checks
 //	leaf_remote.go         chooses the next server, and applies a reload
 //	leaf_dial.go           connects and logs in
+//	leaf_search.go         looks for a server that answers while the hub is stale
 //	leaf_overlap.go        warns of subjects that both sides store
 //
 // It can also be the hub:

@@ -30,12 +30,13 @@ func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{})
 			MaxPause: cmp.Or(lc.pausedWait, failover.DefaultPausedWait), IsPauseSet: paused.IsSet,
 			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
 		},
-		Began: time.Now(), DetectionTime: lc.detectionTime,
+		Began: time.Now(), DetectionTime: lc.detectionTime, ClosesInCut: lc.info.isVigil(),
 	}
 	needsDial := !lc.isLeafNode && paused.Length > 0 && !lc.TCP().Known // a leaf node has no port for its hub
 	if needsDial {
 		wait.Acknowledged = search.startAtOldHub()
 	}
+	mayAcceptLater := needsDial && paused.IsSet // not by default: the wait delays "no responders" if the hub is dead
 	switch {
 	case lc.hasDataAfter(silentSince):
 		return true
@@ -50,7 +51,7 @@ func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{})
 	case lc.isLeafNode && paused.IsSet && !lc.TCP().Known:
 		lc.leaves.log.Warn("a leaf node is silent, and this system does not show whether it is paused: waiting for paused_wait", lc.logAttrs()...)
 		resumed = lc.awaitData(&wait, search, ended)
-	case lc.mayOutlastCut():
+	case lc.isOnlyHub() && (!wait.ClosesInCut || mayAcceptLater):
 		lc.reportCutOff()
 		resumed = lc.awaitData(&wait, search, ended)
 		if resumed {
@@ -67,13 +68,12 @@ func (lc *leafConn) hasDataAfter(silentSince time.Time) bool {
 	return unread > 0 || lc.raw.lastReadTime().After(silentSince)
 }
 
-// mayOutlastCut reports whether to keep a connection whose data is not acknowledged. Only a leaf node does that, and only
-// if the hub keeps its end, too. The account must have no other peer: its members of a queue group would get only a
-// share of the messages.
-func (lc *leafConn) mayOutlastCut() bool {
+// isOnlyHub reports whether the peer is a hub, and the account has no other peer. Only then may the broker keep a connection
+// without evidence of a pause: another peer's members of a queue group would get only a share of the messages.
+func (lc *leafConn) isOnlyHub() bool {
 	isConnectedHub := !lc.isLeafNode && lc.leaf.hub.Load() == lc
 	isOtherPeer := func(other *leafConn) bool { return other != lc && other.account == lc.account }
-	return isConnectedHub && !lc.info.isVigil() && !slices.ContainsFunc(lc.leaves.conns(), isOtherPeer)
+	return isConnectedHub && !slices.ContainsFunc(lc.leaves.conns(), isOtherPeer)
 }
 
 // awaitData reports whether data arrives before the wait is over. Meanwhile, a leaf node searches for a hub.

@@ -24,8 +24,7 @@ type hubSearch struct {
 	acceptedAt atomic.Pointer[time.Time] // when the old hub's host has last accepted a connection
 
 	// Owned by the watcher.
-	isStarted bool
-	dials     *failover.Dials // nil unless the host has accepted the dial of startAtOldHub
+	dials *failover.Dials // nil unless startAtOldHub has started the search
 }
 
 // hubAttempt is the result of one dial of a search.
@@ -49,7 +48,7 @@ func (h *hubSearch) stop() {
 
 // start starts the search, unless startAtOldHub has done that.
 func (h *hubSearch) start() {
-	if !h.isStarted {
+	if h.dials == nil {
 		h.running.Go(func() { h.findHub(nil) })
 	}
 }
@@ -58,7 +57,7 @@ func (h *hubSearch) start() {
 // of the first round. It runs at the same time as the others, so that a dead host does not delay them.
 func (h *hubSearch) startAtOldHub() (isAccepted bool) {
 	early := make(chan hubAttempt, 1)
-	h.isStarted = true
+	h.dials = new(failover.Dials)
 	h.running.Go(func() { h.findHub(early) })
 
 	now := time.Now()
@@ -68,7 +67,6 @@ func (h *hubSearch) startAtOldHub() (isAccepted bool) {
 		early <- hubUnreachable
 		return false
 	}
-	h.dials = &failover.Dials{Since: now}
 	h.running.Go(func() { early <- h.open(h.old.addr, conn, now) })
 	return true
 }
@@ -76,10 +74,11 @@ func (h *hubSearch) startAtOldHub() (isAccepted bool) {
 // updateDials returns the evidence of the dials. It renews old evidence, because the search ends with its first answer,
 // and a power loss would cost the rest of a long wait.
 func (h *hubSearch) updateDials(now time.Time) failover.DialResult {
-	if h.dials == nil {
+	acceptedAt := h.acceptedAt.Load()
+	if h.dials == nil || acceptedAt == nil { // findHub repeats a missed first dial
 		return failover.NoResult
 	}
-	h.dials.Update(now, *h.acceptedAt.Load())
+	h.dials.Update(now, *acceptedAt)
 	if h.dials.IsDue(now) {
 		h.dials.Begin(now, failover.DialTimeout)
 		h.running.Go(func() {

@@ -13,5 +13,5 @@ func init() { testenv.InitLikeGVisor(fault.LikeGVisor) }
 
 func TestPauseLikeGVisor(t *testing.T) {
 	testenv.RunLikeGVisor(t, "TestLeafWaitsForPausedHub", "TestHubKeepsLeafNodeForSetWait",
-		"TestLeafConnectionsToSilentHub", "TestLeafInNetworkCut")
+		"TestLeafConnectionsToSilentHub", "TestLeafInNetworkCut", "TestPausedHubMissesADial")
 }

@@ -4,9 +4,11 @@ package conformance
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/broker"
+	"vigil/internal/failover"
 	"vigil/internal/testsupport/testbroker/faultproxy"
 	"vigil/internal/testsupport/testenv"
 )
@@ -293,6 +296,40 @@ func setDropping(t *testing.T, socket io.Closer, drop bool) {
 		}
 	}))
 	testenv.Must(t, err)
+}
+
+func TestPausedHubMissesADial(t *testing.T) {
+	if !testenv.IsLikeGVisor() {
+		t.Skip("dials count only without TCP_INFO: TestPauseLikeGVisor runs this test")
+	}
+	testenv.NeedPrivilege(t, faultproxy.CheckDropPackets())
+	t.Parallel()
+	for name, c := range map[string]struct {
+		fields          string
+		wait, deadAfter time.Duration
+	}{
+		"nats-server":           {"", 0, failover.DefaultPausedWait},
+		"Vigil with a set wait": {`"git_commit":"vigil",`, time.Hour, failover.DialTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			hub := startPausedHub(t, c.fields, true)
+			remote := broker.LeafRemote{URLs: []string{hub.url}, DetectionTime: time.Second, PausedWait: c.wait}
+			_, log := startLeaf(t, broker.Config{Port: broker.RandomPort, LeafRemotes: []broker.LeafRemote{remote}})
+			conn := testenv.Await(t, "the leaf node", hub.loggedIn)
+			setDropping(t, hub.listener, true)
+			log.await(t, "lost the hub", 1)
+			setDropping(t, hub.listener, false)
+
+			testenv.Must(t, conn.SetReadDeadline(time.Now().Add(c.deadAfter+time.Second/2))) // the rest of the pause
+			_, err := io.Copy(io.Discard, conn)
+			if !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatalf("the leaf node has closed the connection (%v): %s", err, log)
+			}
+			fmt.Fprint(conn, "PONG\r\n")
+			log.await(t, "reached the hub again", 1)
+		})
+	}
 }
 
 func TestLeafInNetworkCut(t *testing.T) {

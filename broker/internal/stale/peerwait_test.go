@@ -1,6 +1,7 @@
 package stale
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -76,6 +77,56 @@ func TestSecondAnswer(t *testing.T) {
 		isNew := w.AddAnswer(time.Unix(2, 0), c.second)
 		if isNew != c.want || w.Answered.Equal(time.Unix(2, 0)) != c.want {
 			t.Errorf("%s: the second answer counts: %t, since %v", name, isNew, w.Answered)
+		}
+	}
+}
+
+// All times count from the last data. The hub is stale after 2 s.
+func TestWaitAfterAMissedDial(t *testing.T) {
+	const s = time.Second
+	hub, other := failover.ServerID{Address: "a", ID: "1"}, failover.ServerID{Address: "b", ID: "2"}
+	rebooted := failover.ServerID{Address: "a", ID: "3"}
+	for name, c := range map[string]struct {
+		closesInCut             bool
+		set                     time.Duration
+		accepts, fails, answers time.Duration // 0 for never
+		server                  failover.ServerID
+		want                    time.Duration
+	}{
+		"nats-server is dead":     {want: 7 * s},
+		"nats-server is paused":   {accepts: 3 * s, want: 30 * s},
+		"nats-server was cut off": {accepts: 3 * s, answers: 3 * s, server: hub, want: 7 * s},
+		"dead":                    {closesInCut: true, set: 60 * s, want: 2*s + failover.DialTimeout},
+		"dead, a short wait":      {closesInCut: true, set: s, want: 3 * s},
+		"dead, another hub":       {closesInCut: true, set: 60 * s, answers: 2 * s, server: other, want: 2 * s},
+		"rebooted":                {closesInCut: true, set: 60 * s, accepts: 3 * s, answers: 4 * s, server: rebooted, want: 4 * s},
+		"cut off":                 {closesInCut: true, set: 60 * s, accepts: 3 * s, answers: 3 * s, server: hub, want: 3 * s},
+		"paused":                  {closesInCut: true, set: 60 * s, accepts: 3 * s, want: 60 * s},
+		"paused, then dead":       {closesInCut: true, set: 60 * s, accepts: 3 * s, fails: 20 * s, want: 20 * s},
+		"paused, then it answers": {closesInCut: true, set: 60 * s, accepts: 3 * s, answers: 6 * s, server: hub, want: 9 * s},
+	} {
+		start := time.Unix(1, 0)
+		w := PeerWait{Began: start.Add(2 * s), ClosesInCut: c.closesInCut, Replacement: failover.Replacement{
+			Old: hub, SilentSince: start, MaxPause: cmp.Or(c.set, failover.DefaultPausedWait), IsPauseSet: c.set > 0,
+		}}
+		silence := 2 * s
+		for ; silence < 2*time.Minute; silence += 20 * time.Millisecond {
+			switch silence {
+			case c.accepts:
+				w.Dial = failover.Accepted
+			case c.fails:
+				w.Dial = failover.NotAccepted
+			}
+			if silence == c.answers {
+				w.AddAnswer(start.Add(silence), c.server)
+			}
+			isOver := w.Step(start.Add(silence), failover.TCP{})
+			if isOver {
+				break
+			}
+		}
+		if silence != c.want {
+			t.Errorf("%s: closed after %v, want %v", name, silence, c.want)
 		}
 	}
 }
