@@ -125,6 +125,9 @@ func (s *Store) recover() error {
 			st.setReadErr(st.checkFiles())
 		}
 	}
+	if s.err != nil { // it is unknown which files the streams need
+		return s.err
+	}
 	s.markUnsaved()
 	s.skipLostSequences()
 	s.indexNames()
@@ -386,6 +389,9 @@ func (s *Store) replayRecords(records []byte, position uint64) error {
 			return ErrVersion
 		}
 		s.replayRecord(kind, id, records[recordHead:size], position)
+		if s.err != nil { // after a failed read, later records would change files on the basis of a wrong state
+			return s.err
+		}
 		records = records[size:]
 	}
 	return nil

@@ -224,6 +224,7 @@ func (s *Store) dropStream(st *Stream) {
 func (s *Store) setErr(err error) {
 	if err != nil && s.err == nil {
 		s.err = err
+		s.cache.lastStream = nil // nextCached must return no more messages
 	}
 }
 

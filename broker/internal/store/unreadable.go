@@ -24,8 +24,12 @@ import (
 func (st *Stream) Err() error { return st.err }
 
 // StoreFailed reports whether the use of a segment has broken the store, as when the process has too many open files.
-// Reads may then miss messages that exist. A reader that continues after the next Open must keep its position.
+// The stream then returns no more messages, and its other results may be wrong. A reader that continues after the next
+// Open must keep its position.
 func (st *Stream) StoreFailed() bool { return st.store.err != nil && !st.store.cfg.Volatile }
+
+// StoreErr returns the cause if [Stream.StoreFailed] is true.
+func (st *Stream) StoreErr() error { return st.store.err }
 
 // Unreadable returns the streams that have an error, see [Stream.Err]. A stream has no name if Open could not read its
 // state. The caller must not change the slice.
