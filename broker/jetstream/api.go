@@ -4,6 +4,7 @@ package jetstream
 
 import (
 	"bytes"
+	"cmp"
 	"regexp"
 	"strings"
 
@@ -162,7 +163,7 @@ func (s *stream) answerLast(r *api.Request, answer func() any) (any, *api.Error)
 func (h apiHandler) handle(e *engine, r *api.Request) {
 	var answer any
 	err := api.ErrUnavailable
-	if !e.suspended.isActive() && !e.namesUnreadable(r) {
+	if !e.suspended.isActive() && e.failureFor(r) == nil {
 		answer, err = h.do(e, r)
 	}
 	e.answer(r, answer, err)
@@ -189,8 +190,8 @@ func (e *engine) answer(r *api.Request, answer any, err *api.Error) {
 	if text, inParts := answer.(api.EncodedJSON); inParts && output.SizeOfParts(text) > output.MaxMessage {
 		err = errAnswerTooLarge
 	}
-	if answer != answersLater && e.namesUnreadable(r) {
-		err = api.ErrUnreadable
+	if answer != answersLater {
+		err = cmp.Or(e.failureFor(r), err)
 	}
 	if err != nil {
 		h := api.NewHead(r.Kind)
@@ -240,9 +241,12 @@ var errAnswerTooLarge = api.Errorf(400, api.ErrBadRequest.ErrCode, "the answer i
 // the account's name. The system account has no engine, so the service answers.
 const purgeVerb = "ACCOUNT.PURGE."
 
-// namesUnreadable reports whether a request is about an unreadable stream.
-func (e *engine) namesUnreadable(r *api.Request) bool {
-	return len(r.Names) > 0 && e.isUnreadable(r.Names[0])
+// failureFor returns an error if a request is about a stream that has failed.
+func (e *engine) failureFor(r *api.Request) *api.Error {
+	if len(r.Names) == 0 {
+		return nil
+	}
+	return e.failureOf(r.Names[0])
 }
 
 // subscribesTo reports whether the engine may have a subscription for a reply subject. It would then receive an answer

@@ -289,10 +289,10 @@ func (b *directBatch) step(reply []byte) bool {
 	return true
 }
 
-// endDirect sends the last status for a direct get. A search in an unreadable stream may have missed messages, so the
+// endDirect sends the last status for a direct get. A search in a failed stream may have missed messages, so the
 // client gets "no responders" instead.
 func (s *stream) endDirect(reply []byte, status, headers string) {
-	if s.isUnreadable() {
+	if s.hasFailed() {
 		s.noResponders(reply)
 	} else {
 		s.out.Status(reply, status, headers)

@@ -106,7 +106,7 @@ func (q *multiLast) send(reply []byte) bool {
 		s.endDirect(reply, "404 No Results", "")
 		return true
 	case len(q.seqs) > maxMultiLast:
-		out.Status(reply, "413 Too Many Results", "")
+		s.endDirect(reply, "413 Too Many Results", "")
 		return true
 	}
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)

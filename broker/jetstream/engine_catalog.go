@@ -45,19 +45,19 @@ func (x *catalog) hasStream(name string) bool {
 	return x.subjectOwner(name) != nil || x.suspended.has(name)
 }
 
-// isUnreadable reports whether the stream with a name is stopped as unreadable, or will be before the next commit.
-func (x *catalog) isUnreadable(name string) bool {
-	s := x.streams[name]
-	return s != nil && s.isUnreadable() || x.unreadable[name] != nil
+// failureOf returns an error if the served or unreadable stream with a name has failed.
+func (x *catalog) failureOf(name string) *api.Error {
+	if s := x.subjectOwner(name); s != nil {
+		return s.requestFailure()
+	}
+	return nil
 }
 
 // checkServed returns an error unless a readable stream with the name is served.
 func (x *catalog) checkServed(name string) *api.Error {
 	switch {
-	case x.isUnreadable(name):
-		return api.ErrUnreadable
-	case x.streams[name] != nil:
-		return nil
+	case x.subjectOwner(name) != nil:
+		return x.failureOf(name)
 	case x.suspended.has(name):
 		return api.ErrUnavailable
 	}
@@ -70,8 +70,8 @@ func (s *stream) isServed() bool { return s.engine.served(s.config.Name) == s }
 // Gone implements [tasks.Stream].
 func (s *stream) Gone() *api.Error {
 	switch e, name := s.engine, s.config.Name; {
-	case s.isUnreadable():
-		return api.ErrUnreadable
+	case s.hasFailed(): // no task may use the results of a failed read
+		return s.requestFailure()
 	case s.isServed():
 		return nil
 	case e.served(name) != nil || e.suspended.has(name): // the store has failed, and may be open again

@@ -3,10 +3,8 @@ package jetstream
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
-	"syscall"
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/consumer"
@@ -16,15 +14,6 @@ import (
 // After a failed write, a store is broken. The session then opens it again, and continues with the
 // same connections and consumers. Some output has waited for the failed commit. It is not sent:
 // publishers get an error instead of an ack, and consumers deliver the messages again.
-
-// errStoreFailed returns the error for publishers. It has only the system's error from cause, because the rest can
-// have paths, also those of other accounts.
-func errStoreFailed(cause error) *api.Error {
-	if errno := syscall.Errno(0); errors.As(cause, &errno) {
-		return api.Errorf(503, 10077, "the store has failed: %v", errno)
-	}
-	return api.Errorf(503, 10077, "the store has failed")
-}
 
 // suspend stops all streams on disk until resume is called. out is the output that was not sent.
 // Publishers get cause without its path.

@@ -71,8 +71,8 @@ func (s *stream) publishNow(op *wire.Op) {
 	}
 	var err *api.Error
 	switch {
-	case s.isUnreadable():
-		err = api.ErrUnreadable
+	case s.hasFailed():
+		err = s.publishFailure()
 	case bytes.HasSuffix(op.Reply, []byte(fastBatchSuffix)):
 		err = s.publishFast(op.Reply, &msg)
 	case len(batchID) > 0:
@@ -80,8 +80,8 @@ func (s *stream) publishNow(op *wire.Op) {
 	default:
 		err = s.publishSingle(&msg)
 	}
-	if err != nil && s.isUnreadable() { // a check may have failed because it could not read a message
-		err = api.ErrUnreadable
+	if err != nil && s.hasFailed() { // the check of a batch may have missed a message
+		err = s.publishFailure()
 	}
 	if err != nil {
 		s.publishError(reply, s.config.Name, err)
@@ -139,6 +139,9 @@ func (s *stream) acknowledge(reply []byte, seq uint64, duplicate bool, more []by
 func (s *stream) storeMessage(msg *newMessage) (seq uint64, duplicate bool, err *api.Error) {
 	s.transformSubject(msg)
 	id, first, err := s.checkMessage(msg)
+	if s.hasFailed() { // a check may have missed a message
+		return 0, false, s.publishFailure()
+	}
 	if err != nil || first > 0 {
 		return first, first > 0, err
 	}
@@ -184,7 +187,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	if reserved && s.config.AllowRollup {
 		s.rollUp(msg, m.Seq)
 	}
-	if kept && s.transforms.republish != nil && !s.isUnreadable() {
+	if kept && s.transforms.republish != nil && !s.hasFailed() {
 		s.republish(&m, previous, msg.republishes)
 	}
 	return m.Seq

@@ -68,8 +68,8 @@ func (s *stream) checkAccepts(msg *newMessage) *api.Error {
 	switch e := s.engine; {
 	case e.suspended.stream(s.config.Name) == s: // the store has failed and is not open again yet
 		return e.suspended.err
-	case s.isUnreadable():
-		return api.ErrUnreadable
+	case s.hasFailed():
+		return s.publishFailure()
 	case s.config.Sealed:
 		return api.ErrSealed
 	case s.stored.NextSeq() > maxSeq:

@@ -164,6 +164,7 @@ func (r *report) addAccount(e *engine, info api.AccountInfo) {
 	var streams []*stream
 	if r.query.Streams {
 		streams = slices.Collect(maps.Values(e.streams))
+		streams = slices.DeleteFunc(streams, (*stream).hasFailed) // their counts may be wrong
 	}
 	r.Accounts, r.streams = append(r.Accounts, a), append(r.streams, streams)
 }

@@ -91,6 +91,9 @@ func (c *copier) run() (next int64) {
 		}
 	}
 	known := c.position.recover(c.meter, c.key)
+	if c.target.stored.StoreFailed() { // the position may be wrong; the stream gets new copiers when the store is open again
+		return math.MaxInt64
+	}
 	if !known {
 		return c.clock.Now
 	}

@@ -25,8 +25,8 @@ const copyWork = 7
 // the reader must pass the same message again.
 func (c *copier) store(m *store.Message) *api.Error {
 	c.meter.Add(copyWork)
-	if c.target.stream.isUnreadable() { // copied may include a message that was not stored
-		return api.ErrUnreadable
+	if c.target.stream.hasFailed() { // copied may include a message that was not stored
+		return c.target.stream.publishFailure()
 	}
 	if m.Seq <= c.copied() {
 		return nil

@@ -100,7 +100,7 @@ func (r *localReader) step() (more bool, err *api.Error) {
 func (r *localReader) findOrigin() *api.Error {
 	if origin := r.target.set.origin(r.config.Name); origin != r.origin {
 		r.detach()
-		if origin != nil && !origin.stream.isUnreadable() {
+		if origin != nil && !origin.stream.hasFailed() {
 			r.attach(origin)
 		}
 	}
@@ -121,7 +121,7 @@ func (r *localReader) attach(origin *streamSources) {
 	if start.OptStartTime != nil {
 		r.next = origin.stored.SeqAt(clock.Nanoseconds(*start.OptStartTime))
 	}
-	if !origin.stream.isUnreadable() && !origin.stored.StoreFailed() { // otherwise, the search may have missed messages
+	if !origin.stream.hasFailed() { // otherwise, the search may have missed messages
 		r.skipTo(max(r.next, 1) - 1)
 	}
 }

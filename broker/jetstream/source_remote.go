@@ -404,7 +404,7 @@ func (r *remoteReader) handleStall(reply []byte) {
 // confirm answers a flow control request. For a durable consumer, the answer acks all copied
 // messages. Like all output, it is sent after their commit.
 func (r *remoteReader) confirm(reply []byte) {
-	if r.target.stream.isUnreadable() { // copied may include a message that was not stored
+	if r.target.stream.hasFailed() { // copied may include a message that was not stored
 		return
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n\r\n", r.delivered, r.copied())

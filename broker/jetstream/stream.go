@@ -63,18 +63,43 @@ func (s *stream) saveConfig(limits store.Limits) {
 	s.stored.Configure(limits, storedConfig[api.StreamConfig]{s.config, s.created}.encode())
 }
 
-// isUnreadable reports whether the stream is stopped, or will be before the next commit. A read can fail in the
-// middle of an operation, and the store then drops the stream's changes. So call it before you confirm a change, or report
-// that a message does not exist.
+// isUnreadable reports whether the stream is stopped, or will be before the next commit.
 func (s *stream) isUnreadable() bool { return s.stopped || s.stored.Err() != nil }
 
-// checkStored returns an error if the stream has become unreadable. The changes since p are then not stored.
+// hasFailed reports whether the stream is unreadable, or its store is broken. A read can cause both in the middle of an
+// operation. The store then finds no messages, and drops the stream's changes. So call hasFailed after a read, before you
+// answer a client or change state that outlasts the store: consumers and streams in memory.
+func (s *stream) hasFailed() bool { return s.isUnreadable() || s.stored.StoreFailed() }
+
+// requestFailure returns the error for requests if the stream has failed, or nil.
+func (s *stream) requestFailure() *api.Error {
+	switch {
+	case s.isUnreadable():
+		return api.ErrUnreadable
+	case s.stored.StoreFailed():
+		return api.ErrUnavailable
+	}
+	return nil
+}
+
+// publishFailure is like requestFailure, for a message that must be stored.
+func (s *stream) publishFailure() *api.Error {
+	switch {
+	case s.isUnreadable():
+		return api.ErrUnreadable
+	case s.stored.StoreFailed():
+		return errStoreFailed(s.stored.StoreErr())
+	}
+	return nil
+}
+
+// checkStored returns an error if the stream has failed. The changes since p are then not stored.
 func (s *stream) checkStored(p store.Savepoint) *api.Error {
-	if s.stored.Err() == nil {
+	if !s.hasFailed() {
 		return nil
 	}
 	s.stored.RollBack(p)
-	return api.ErrUnreadable
+	return s.publishFailure()
 }
 
 // runDue removes expired messages, runs the schedules that are due, and ends idle batches. It returns the time at which

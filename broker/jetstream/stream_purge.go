@@ -58,7 +58,8 @@ func (p *purge) task() tasks.Task {
 func (p *purge) step() (done bool) {
 	phases := [...]func(*purge, store.Budget) (done bool){(*purge).narrow, (*purge).countKept, (*purge).remove, (*purge).notify}
 	for budget := p.stream.meter.Step(); p.phase < purgeDone; p.phase++ {
-		if !phases[p.phase](p, budget) {
+		complete := phases[p.phase](p, budget)
+		if !complete || p.stream.hasFailed() { // after a failed read, notify would move consumers past stored messages
 			return false
 		}
 	}

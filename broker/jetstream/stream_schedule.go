@@ -161,6 +161,7 @@ func (s *stream) runSchedule(due due.Time, now int64) {
 		_, _, err = s.storeMessage(msg)
 	}
 	switch {
+	case s.hasFailed(): // the schedule is still on disk
 	case err == api.ErrNoResources, err == api.ErrAccountLimit: // there may be space later
 		s.schedules.Set(due.Seq, clock.After(now, time.Second))
 	case err != nil:

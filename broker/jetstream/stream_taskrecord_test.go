@@ -63,7 +63,7 @@ func TestUnknownTaskStopsItsStream(t *testing.T) {
 	d.receive([]clientOp{{subject: api.Prefix + "STREAM.CREATE.S", reply: "api", payload: `{"name":"S","subjects":["s.>"]}`}})
 	d.streams["S"].stored.PutConsumer("*task 1", []byte(`{"kind":99}`))
 	d = d.afterKill()
-	if !d.isUnreadable("S") {
+	if d.failureOf("S") != api.ErrUnreadable {
 		t.Error("the stream is served")
 	}
 }

@@ -171,7 +171,7 @@ func (r *pullOptions) checkLimits(c *api.ConsumerConfig) (status string) {
 // checkNoWait returns the status that ends a request with no_wait at once, or "". full is set if
 // max_waiting is reached. In other cases, DeliverPending finds out whether there are messages.
 func (c *State) checkNoWait(r *pullOptions, full bool) (status string) {
-	if !r.NoWait {
+	if !r.NoWait || c.env.Messages.StoreFailed() { // a failed count may have missed messages
 		return ""
 	}
 	available := c.pending + uint64(len(c.redeliveries))

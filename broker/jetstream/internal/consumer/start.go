@@ -10,10 +10,13 @@ import (
 
 // This file finds the first message of a consumer.
 
-// Start prepares the start of a new consumer, in steps.
+// Start prepares the start of a new consumer, in steps. Only NewStart and Step read messages, so that a failed read ends
+// the operation before the consumer exists.
 type Start struct {
 	env    *Env
 	config *api.ConsumerConfig
+	// found is the result of the search for a start time, or for the last message that a filter selects.
+	found uint64
 	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
 	lasts *store.LastMessages
 	// encodedLasts is lasts.Seqs, encoded for the store. It is empty if the consumer is only in memory.
@@ -27,6 +30,9 @@ func NewStart(env *Env, config *api.ConsumerConfig) *Start {
 	allAreLast := env.StreamConfig.MaxMsgsPerSubject == 1
 	if config.DeliverPolicy == api.DeliverLastPerSubject && !allAreLast {
 		p.lasts = env.Messages.LastMessages(config.Filter())
+	}
+	if config.DeliverPolicy == api.DeliverFromTime {
+		p.found = env.Messages.SeqAt(clock.Nanoseconds(*config.OptStartTime))
 	}
 	return p
 }
@@ -42,7 +48,11 @@ func (p *Start) Step() (done bool) {
 		}
 		return !env.stores(p.config) || p.encodedLasts.step(p.lasts.Seqs, env.Meter)
 	case p.config.DeliverPolicy == api.DeliverLast && len(f) > 0:
-		return env.Messages.PrepareLast(f, budget)
+		ready := env.Messages.PrepareLast(f, budget)
+		if !ready {
+			return false
+		}
+		p.found = env.Messages.LastSeq(f)
 	}
 	return true
 }
@@ -59,8 +69,7 @@ func (c *State) StartAt(p *Start) {
 // position returns the sequence at which the consumer starts, according to its deliver policy, and its
 // nextSeq.
 func (p *Start) position() (first, next uint64) {
-	stored, config := p.env.Messages, p.config
-	state := stored.State()
+	state, config := p.env.Messages.State(), p.config
 	switch policy := config.DeliverPolicy; {
 	case p.lasts != nil && len(p.lasts.Seqs) > 0: // after these messages, only new ones are delivered
 		return p.lasts.Seqs[0], state.Last + 1
@@ -70,12 +79,10 @@ func (p *Start) position() (first, next uint64) {
 		first = state.Last + 1
 	case policy == api.DeliverFromSeq:
 		first = config.OptStartSeq
-	case policy == api.DeliverFromTime:
-		first = stored.SeqAt(clock.Nanoseconds(*config.OptStartTime))
 	case policy == api.DeliverLast && len(config.Filter()) == 0:
 		first = state.Last
-	case policy == api.DeliverLast:
-		first = stored.LastSeq(config.Filter())
+	case policy == api.DeliverLast, policy == api.DeliverFromTime:
+		first = p.found
 	}
 	first = max(first, state.First)
 	return first, first
