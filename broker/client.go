@@ -386,7 +386,8 @@ func (c *client) limitStopWait(wait closing.StopWait) (end func()) {
 // closeAndDiscard closes the connection and drops the queued output. If a stop is the reason, it logs that loss.
 func (c *client) closeAndDiscard() {
 	dropped := c.Out.Discard()
-	if dropped > 0 && c.CloseReason() == closing.ServerShutdown {
+	mayHaveMessages := dropped > 0 && c.Traffic().OutMsgs > 0 // an INFO or a PING is no loss
+	if mayHaveMessages && c.CloseReason() == closing.ServerShutdown {
 		allowed := c.broker.clients.warnings.Allow("connections with dropped output")
 		if allowed {
 			c.broker.log.Warn("output dropped: it was not read before the stop", append(c.logAttrs(), "dropped_bytes", dropped)...)

@@ -133,6 +133,21 @@ func startWithSubscribers(t *testing.T, n int) (b *broker.Broker, subs []*rawCli
 	return b, subs, log
 }
 
+func TestStopDoesNotWarnOfAnUnreadInfo(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b, _, log := startWithSubscribers(t, 0)
+		conn, err := b.InProcessConn()
+		testenv.Must(t, err)
+		defer conn.Close()
+		time.Sleep(time.Millisecond) // the broker begins its write
+		testenv.Must(t, b.Shutdown(t.Context()))
+		b.WaitForShutdown()
+		if strings.Contains(log.String(), "output dropped") {
+			t.Error(log)
+		}
+	})
+}
+
 func TestStopWithFrozenSubscribers(t *testing.T) {
 	for name, c := range map[string]struct {
 		hasBacklog    bool
