@@ -133,12 +133,16 @@ func startWithSubscribers(t *testing.T, n int) (b *broker.Broker, subs []*rawCli
 	return b, subs, log
 }
 
-func TestStopDoesNotWarnOfAnUnreadInfo(t *testing.T) {
+func TestStopDoesNotWarnWithoutMessages(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		b, _, log := startWithSubscribers(t, 0)
-		conn, err := b.InProcessConn()
+		network, log := memnet.New(), new(leafLog)
+		network.SetBuffer(16)
+		l, err := network.Listen(memAddress)
 		testenv.Must(t, err)
-		defer conn.Close()
+		b := start(t, broker.Config{Listener: l, Logger: slog.New(slog.NewTextHandler(log, nil))})
+		conn, err := network.DialContext(t.Context(), "tcp", memAddress)
+		testenv.Must(t, err)
+		greet(t, conn, "").write(strings.Repeat("PING\r\n", 100))
 		time.Sleep(time.Millisecond) // the broker begins its write
 		testenv.Must(t, b.Shutdown(t.Context()))
 		b.WaitForShutdown()
