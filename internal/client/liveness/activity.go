@@ -2,7 +2,6 @@ package liveness
 
 import (
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,12 +41,14 @@ type onData struct {
 type handOver struct {
 	isHalfClosed atomic.Bool
 
-	reading sync.Mutex // held during a Read of the transport
+	// reading has a token during a Read of the transport. A mutex would stop the clock of testing/synctest, for which the
+	// Read of a test's dialer may wait.
+	reading chan struct{}
 }
 
 func (h *handOver) read(nc net.Conn, b []byte) (int, error) {
-	h.reading.Lock()
-	defer h.reading.Unlock()
+	h.reading <- struct{}{}
+	defer func() { <-h.reading }()
 	if h.isHalfClosed.Load() {
 		return 0, net.ErrClosed
 	}
@@ -75,6 +76,7 @@ func (h *handOver) errorFor(err error) error {
 // since base.
 func NewActivity(base time.Time) *Activity {
 	a := &Activity{base: base, wake: make(chan struct{}, 1)}
+	a.reading = make(chan struct{}, 1)
 	a.lastByte.Store(int64(time.Since(base)))
 	return a
 }

@@ -135,9 +135,13 @@ func (h halfClosed) drain(ctx context.Context, limit time.Duration) {
 	defer closeFully(h.nc)
 	defer context.AfterFunc(ctx, func() { socket.Close() })()
 
-	h.activity.reading.Lock() // the former reader needs its deadline until it has returned
+	select {
+	case h.activity.reading <- struct{}{}: // the former reader needs its deadline until it has returned
+	case <-ctx.Done():
+		return
+	}
 	_ = socket.SetReadDeadline(time.Time{})
-	h.activity.reading.Unlock()
+	<-h.activity.reading
 
 	_, _ = io.Copy(io.Discard, socket)
 }
