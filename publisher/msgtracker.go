@@ -91,7 +91,7 @@ type retryQueue struct {
 	maxSendNumber int64       // the highest sendNumber of the messages that failed
 	nextTrial     time.Time
 	wait          time.Duration // from the last failed trial to nextTrial
-	isReported    bool          // an EventNoReceiver has reported the subject, with the present reason
+	reported      string        // the reason in the latest EventNoReceiver for the subject
 }
 
 const (
@@ -158,7 +158,6 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 		return
 	}
 	delete(t.sent, m.number)
-	hasNewReason := m.err != nil && m.err.Error() != why.Error()
 	m.err = why
 	if !t.resends || isPermanent(why) {
 		if q := t.retries[m.subject]; q != nil && q.trial == m {
@@ -176,7 +175,6 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 	if q.trial == m {
 		q.trial, q.wait = nil, min(2*q.wait, maxRetryWait)
 		q.nextTrial = now.Add(q.wait)
-		q.isReported = q.isReported && !hasNewReason
 	}
 	if q.sendsAll { // the subject had a receiver and has lost it: begin with short waits again
 		q.sendsAll, q.wait, q.nextTrial = false, minRetryWait, now.Add(minRetryWait)
@@ -388,35 +386,6 @@ func (t *msgTracker) nextDeadline() (next time.Time) {
 		}
 	}
 	return next
-}
-
-// takeUnreported returns the messages to report in events. lost are messages without a receiver that are not sent
-// again. kept are messages that are sent again, and whose subject was not reported yet.
-//
-// A lost message with a sendNumber above finished is left for a later call. If the client closed now, it would count
-// that message itself, and the message would be reported twice.
-func (t *msgTracker) takeUnreported(finished int64) (lost, kept []*trackedMsg) {
-	var late []*trackedMsg
-	for _, m := range t.unreported {
-		if m.sendNumber > finished {
-			late = append(late, m)
-		} else {
-			lost = append(lost, m)
-		}
-	}
-	t.unreported = late
-	slices.SortFunc(lost, byNumber)
-	for _, m := range lost {
-		t.bytes -= m.size()
-	}
-	for _, q := range t.retries {
-		if !q.isReported {
-			q.isReported = true
-			kept = append(kept, q.messages...)
-		}
-	}
-	slices.SortFunc(kept, byNumber)
-	return lost, kept
 }
 
 // countLeft counts the messages that were not received when the client closed: messages to be sent again or reported,

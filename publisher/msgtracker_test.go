@@ -75,7 +75,12 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 				w.finished = w.taken
 				r.barrierDone(round, w.now)
 			}
-			r.takeUnreported(w.finished)
+			r.takeLost(w.finished)
+			for _, group := range r.takeDelayed() {
+				if group[0].err == nil {
+					t.Fatalf("seed %d: %d is reported without a reason", seed, group[0].number)
+				}
+			}
 		}
 		all := 0
 		publish := func(to string) {
@@ -149,14 +154,14 @@ func TestLostMessagesAreReported(t *testing.T) {
 	if want := []error{full, ErrNoReceiver, ErrNoReceiver, nil}; !slices.EqualFunc(results, want, errors.Is) {
 		t.Errorf("results %v, want %v", results, want)
 	}
-	lost, kept := r.takeUnreported(2)
+	lost, kept := r.takeLost(2), r.takeDelayed()
 	if len(lost) != 2 || lost[0].number != 1 || lost[1].number != 2 || len(kept) > 0 {
 		t.Errorf("reported %v and %v, want the first two, which are confirmed", lost, kept)
 	}
-	if lost, _ := r.takeUnreported(4); len(lost) != 1 || lost[0].number != 4 {
+	if lost := r.takeLost(4); len(lost) != 1 || lost[0].number != 4 {
 		t.Errorf("reported %v, want the last", lost)
 	}
-	if lost, _ := r.takeUnreported(4); len(lost) > 0 || r.bytes != 0 {
+	if lost := r.takeLost(4); len(lost) > 0 || r.bytes != 0 {
 		t.Errorf("reported %d again, %d bytes are left", len(lost), r.bytes)
 	}
 }
@@ -243,5 +248,18 @@ func TestStreamIsKnownByItsAnswer(t *testing.T) {
 	r.expire(now.Add(streamTimeout))
 	if again := r.takeRetries(now.Add(2*streamTimeout), 2); len(again) != 1 {
 		t.Errorf("%d messages are sent again, want the second", len(again))
+	}
+}
+
+// Events have a minimum distance, so the first retry can come before the report.
+func TestMessageIsReportedDuringItsRetry(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true)
+	m := &trackedMsg{subject: "orders", sendNumber: 1}
+	r.add(m)
+	r.noResponders(m.number, now)
+	r.takeRetries(now.Add(minRetryWait), m.sendNumber)
+	groups := r.takeDelayed()
+	if len(groups) != 1 || !slices.Equal(groups[0], []*trackedMsg{m}) {
+		t.Errorf("reported %v, want the message", groups)
 	}
 }

@@ -16,7 +16,7 @@ const (
 	pausePerMessage = 2 * time.Microsecond
 	manySent        = 64
 
-	eventInterval = 200 * time.Millisecond // between two EventNoReceivers
+	eventInterval = 200 * time.Millisecond // between two reports of messages without a receiver
 )
 
 // run is the goroutine that sends PINGs, sends messages again and emits events.
@@ -117,12 +117,12 @@ func (c *receiverCheck) prepareSleep(now, lastEvent time.Time) time.Duration {
 	return max(d, barrierPause)
 }
 
-// emitNoReceiver emits an event for the messages without a receiver, and reports whether there were any. If the client
+// emitNoReceiver emits events for the messages without a receiver, and reports whether there were any. If the client
 // is closing, it keeps the messages instead, and Close counts them.
 func (c *receiverCheck) emitNoReceiver(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	lost, kept := c.tracker.takeUnreported(c.p.client.Finished())
+	lost := c.tracker.takeLost(c.p.client.Finished())
 	if len(lost) > 0 {
 		e := noReceiverEvent(lost, now)
 		if c.p.cfg.KeepUnconfirmed > 0 {
@@ -134,10 +134,11 @@ func (c *receiverCheck) emitNoReceiver(now time.Time) bool {
 			c.tracker.unreported = append(c.tracker.unreported, lost...)
 		}
 	}
-	if len(kept) > 0 {
-		c.p.client.Emit(noReceiverEvent(kept, now))
+	delayed := c.tracker.takeDelayed()
+	for _, group := range delayed {
+		c.p.client.Emit(noReceiverEvent(group, now))
 	}
-	return len(lost)+len(kept) > 0
+	return len(lost)+len(delayed) > 0
 }
 
 // noReceiverEvent returns the event for these messages, with the subject and error of the first one.
