@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// scratchPrefix begins the name of each directory that NewScratch makes. The process ID follows.
+// scratchPrefix begins the name of each directory that NewScratch makes. The process ID follows, and then a hyphen and
+// a random part, because a process can run several trials at once.
 const scratchPrefix = "vigil-lab-"
 
 // NewScratch makes a temporary directory for the servers' files. It also removes the directories of earlier runs that were
@@ -24,7 +25,8 @@ func NewScratch() (dir string, err error) {
 		old = nil // this system does not show which runs have ended
 	}
 	for _, dir := range old {
-		pid, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(dir), scratchPrefix))
+		owner, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), scratchPrefix), "-")
+		pid, err := strconv.Atoi(owner)
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
@@ -32,8 +34,8 @@ func NewScratch() (dir string, err error) {
 			_ = os.RemoveAll(dir) // fails for the directories of other users
 		}
 	}
-	dir = filepath.Join(os.TempDir(), scratchPrefix+strconv.Itoa(os.Getpid()))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	dir, err = os.MkdirTemp("", scratchPrefix+strconv.Itoa(os.Getpid())+"-")
+	if err != nil {
 		return "", fmt.Errorf("lab: directory for servers' files: %w", err)
 	}
 	return dir, nil

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // The directory of a killed lab is removed, and no other one.
@@ -15,7 +17,7 @@ func TestScratch(t *testing.T) {
 	}
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
-	dead, alive, other := filepath.Join(tmp, "vigil-lab-999999999"), filepath.Join(tmp, "vigil-lab-1"), filepath.Join(tmp, "vigil-lab-notes")
+	dead, alive, other := filepath.Join(tmp, "vigil-lab-999999999-7"), filepath.Join(tmp, "vigil-lab-1-7"), filepath.Join(tmp, "vigil-lab-notes")
 	for _, dir := range []string{dead, alive, other} {
 		if err := os.MkdirAll(filepath.Join(dir, "jetstream"), 0o700); err != nil {
 			t.Fatal(err)
@@ -29,5 +31,15 @@ func TestScratch(t *testing.T) {
 		if _, err := os.Stat(dir); (err == nil) != want {
 			t.Errorf("%s is there: %v, want %v", dir, err == nil, want)
 		}
+	}
+}
+
+func TestTrialKeepsItsFilesWhenAnotherEnds(t *testing.T) {
+	running := testenv.MustGet[string](t)(NewScratch())
+	defer os.RemoveAll(running)
+	ended := testenv.MustGet[string](t)(NewScratch())
+	testenv.Must(t, os.RemoveAll(ended))
+	if _, err := os.Stat(running); err != nil {
+		t.Error(err)
 	}
 }
