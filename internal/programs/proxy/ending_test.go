@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -71,7 +72,8 @@ func TestLongPauseAfterAClientHasEnded(t *testing.T) {
 	testenv.Must(t, client.Conn.(*net.TCPConn).CloseWrite())
 	p.awaitLog(t, "2 published messages may not have reached a server")
 	testenv.Must(t, server.Send("PONG\r\n"+strings.Repeat(msg(1000), 12<<10))) // more than the kernel buffers, so a reset would end it
-	if got := countLines(server, "PUB"); got != 2 {
+	input := testenv.MustGet[[]byte](t)(io.ReadAll(server.In))                 // countLines would answer the PINGs
+	if got := strings.Count(string(input), pub("a", 1)); got != 2 {
 		t.Errorf("%d of 2 messages have arrived", got)
 	}
 	// The server has not answered the last PING, so a stop has no proof for the messages.
