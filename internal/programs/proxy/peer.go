@@ -172,7 +172,7 @@ func (p *peer) takePong() *ownPing {
 func (p *peer) confirm(ping *ownPing, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.pongs = liveness.PongTimes{PingSent: ping.sent, RTT: at.Sub(ping.sent), Received: p.Activity.Received.Load()}
+	p.pongs = liveness.NewPongTimes(ping.sent, at, p.Activity.Received.Load())
 	p.path.AddPong(ping.sent, at)
 	p.answers = append(p.answers, liveness.Answer{Sent: ping.sent, At: at})
 	close(ping.answered)

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -51,5 +52,16 @@ func TestDroppedEventsAreCounted(t *testing.T) {
 	st.note("", "a note")
 	if e := <-st.events; e.Missed != 2 {
 		t.Errorf("%d missed, want 2", e.Missed)
+	}
+}
+
+// An RTT of 0 means that no PONG has arrived. A whole round trip fits between two ticks of Windows's clock.
+func TestInstantPongHasAnRTT(t *testing.T) {
+	nc, _ := net.Pipe()
+	defer nc.Close()
+	server, ping := newPeer(nc), newOwnPing()
+	server.confirm(ping, ping.sent)
+	if rtt := server.evidence().rtt; rtt <= 0 {
+		t.Errorf("the RTT is %v", rtt)
 	}
 }
