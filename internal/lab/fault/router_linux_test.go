@@ -142,14 +142,11 @@ func TestRejectedIsUnreachable(t *testing.T) {
 			if hosts[0] != nil {
 				dir = FromHost
 			}
-			raw, err := client.SyscallConn()
-			do(t, err)
-			do(t, raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_RECVERR, 1) }))
-			do(t, err)
 			do(t, router.Reject(dir))
-			_, err = io.WriteString(client, "anybody?")
+			_, err := io.WriteString(client, "anybody?")
 			do(t, err)
-			if err := expectEnd(t, client); !errors.Is(err, syscall.EHOSTUNREACH) {
+			err = awaitICMPError(t, client)
+			if !errors.Is(err, syscall.EHOSTUNREACH) {
 				t.Errorf("the connection got %v, want EHOSTUNREACH", err)
 			}
 			expectEstablished(t, client) // the error does not close the connection
@@ -163,6 +160,21 @@ func TestRejectedIsUnreachable(t *testing.T) {
 			expectPassing(t, client, server)
 		})
 	}
+}
+
+// awaitICMPError sets IP_RECVERR only while it waits. Each repeated segment causes another error, which would fail a later call.
+func awaitICMPError(t *testing.T, conn *net.TCPConn) error {
+	t.Helper()
+	raw, err := conn.SyscallConn()
+	do(t, err)
+	do(t, raw.Control(func(fd uintptr) { do(t, unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_RECVERR, 1)) }))
+	icmpErr := expectEnd(t, conn)
+	do(t, raw.Control(func(fd uintptr) {
+		do(t, unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_RECVERR, 0))
+		_, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_ERROR) // clears a pending error
+		do(t, err)
+	}))
+	return icmpErr
 }
 
 // The router keeps its mappings when its host reboots. Drops and delays apply to the router's link.
