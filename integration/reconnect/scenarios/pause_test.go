@@ -42,6 +42,7 @@ type listenerLine struct {
 	Got    int       // number of a message, from 1
 	From   time.Time // start of the deaf window
 	To     time.Time // end of the deaf window
+	At     time.Time // of the event
 	Kind   string
 	Reason string
 }
@@ -57,7 +58,7 @@ func beListener(url string) int {
 		_ = out.Encode(l)
 	}
 	cfg := subscriber.Config{OnEvent: func(e subscriber.Event) {
-		tell(listenerLine{Kind: e.Kind.String(), Reason: e.String(), From: e.DeafFrom, To: e.DeafTo})
+		tell(listenerLine{Kind: e.Kind.String(), Reason: e.String(), From: e.DeafFrom, To: e.DeafTo, At: e.At})
 	}}
 	if os.Getenv(listenerBlindEnv) != "" {
 		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -203,9 +204,9 @@ func TestClientIsStopped(t *testing.T) {
 	}
 }
 
-// checkDeaf compares the missed messages with the deaf windows, up to the last message received. With exact, messages
-// within a window must not have been received. A window begins with the last answered PING, which was sent up to the
-// heartbeat's bound before the last message.
+// checkDeaf compares the missed messages with the deaf windows, up to the last message received. With exact, a window
+// must not be too long. It begins with the last answered PING, which was sent up to the heartbeat's bound before the last
+// message. It ends with the PONG for the new SUB, so it includes the messages that were sent while that PONG was on its way.
 func checkDeaf(t *testing.T, numbers []publishTimes, out *listenerOutput, exact bool) {
 	t.Helper()
 	got := make(map[int]bool)
@@ -218,6 +219,9 @@ func checkDeaf(t *testing.T, numbers []publishTimes, out *listenerOutput, exact 
 		if l.Kind == connection.EventResumed.String() {
 			windows = append(windows, l)
 		}
+		if exact && l.To.After(l.At) {
+			t.Errorf("a deaf window ends %v after its event:\n%s", l.To.Sub(l.At), out.events())
+		}
 	}
 	// A message needs some time from the broker to the client's kernel.
 	const way = 100 * time.Millisecond
@@ -227,12 +231,13 @@ func checkDeaf(t *testing.T, numbers []publishTimes, out *listenerOutput, exact 
 		m := numbers[n]
 		touched := slices.ContainsFunc(windows, func(w listenerLine) bool { return m.to.Add(way).After(w.From) && m.from.Before(w.To) })
 		inside := slices.ContainsFunc(windows, func(w listenerLine) bool { return m.from.After(w.From.Add(early)) && m.to.Add(way).Before(w.To) })
+		isLastBeforeGap := n < last && !got[n+1]
 		switch {
 		case !got[n]:
 			if missed++; !touched {
 				outside++
 			}
-		case inside:
+		case inside && isLastBeforeGap:
 			within++
 		}
 	}
@@ -241,7 +246,7 @@ func checkDeaf(t *testing.T, numbers []publishTimes, out *listenerOutput, exact 
 		t.Errorf("%d of %d messages missed outside of the reported deaf windows:\n%s", outside, missed, out.events())
 	}
 	if exact && within > 0 {
-		t.Errorf("%d messages within a deaf window were received:\n%s", within, out.events())
+		t.Errorf("%d deaf windows begin long before their first missed message:\n%s", within, out.events())
 	}
 }
 
