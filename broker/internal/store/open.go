@@ -125,7 +125,7 @@ func (s *Store) recover() error {
 			st.setReadErr(st.checkFiles())
 		}
 	}
-	if s.err != nil { // it is unknown which files the streams need
+	if s.mayHaveFailedRead() { // it is unknown which files the streams need
 		return s.err
 	}
 	s.markUnsaved()
@@ -389,7 +389,7 @@ func (s *Store) replayRecords(records []byte, position uint64) error {
 			return ErrVersion
 		}
 		s.replayRecord(kind, id, records[recordHead:size], position)
-		if s.err != nil { // after a failed read, later records would change files on the basis of a wrong state
+		if s.mayHaveFailedRead() { // later records would change files on the basis of a wrong state
 			return s.err
 		}
 		records = records[size:]

@@ -334,7 +334,7 @@ func (st *Stream) scan(seg *segment) []indexEntry {
 // load returns the chunk with the index k, from memory or from the file. The segment's index must
 // be in memory.
 func (st *Stream) load(seg *segment, k int) *chunk {
-	if st.err != nil || st.StoreFailed() { // with later messages from memory, a reader would skip the unreadable ones
+	if st.err != nil || st.store.mayHaveFailedRead() { // with later messages from memory, a reader would skip the unreadable ones
 		return seg.lostChunk(k)
 	}
 	if st.isOpen(seg, k) {

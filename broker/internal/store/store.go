@@ -222,10 +222,15 @@ func (s *Store) dropStream(st *Stream) {
 
 // setErr stores the first error of a write to a segment. After it, the store commits nothing more.
 func (s *Store) setErr(err error) {
-	if err != nil && s.err == nil {
+	switch {
+	case err == nil:
+		return
+	case s.err == nil:
 		s.err = err
-		s.cache.lastStream = nil // nextCached must return no more messages
+	case isStoreWide(err) && !isStoreWide(s.err): // a full disk must not hide a failed read
+		s.err = fmt.Errorf("%w, after: %w", err, s.err)
 	}
+	s.cache.lastStream = nil // nextCached does not check for an error
 }
 
 // report reports damage. After a write error it does nothing: data can then be missing because it

@@ -24,8 +24,7 @@ import (
 func (st *Stream) Err() error { return st.err }
 
 // StoreFailed reports whether the use of a segment has broken the store, as when the process has too many open files.
-// The stream then returns no more messages, and its other results may be wrong. A reader that continues after the next
-// Open must keep its position.
+// The stream's results may then be wrong. A reader that continues after the next Open must keep its position.
 func (st *Stream) StoreFailed() bool { return st.store.err != nil && !st.store.cfg.Volatile }
 
 // StoreErr returns the cause if [Stream.StoreFailed] is true.
@@ -40,6 +39,10 @@ func (s *Store) Unreadable() []*Stream { return s.unreadableStreams }
 func isStoreWide(err error) bool {
 	return errno.IsExhausted(err) || errno.IsReadOnly(err)
 }
+
+// mayHaveFailedRead is false if only the disk is full. Open then continues until it has removed the unused files, so that
+// the next Open has their space.
+func (s *Store) mayHaveFailedRead() bool { return s.err != nil && isStoreWide(s.err) }
 
 // isUnreadable reports whether the error of a read means that a file may be good. A missing or short file is damaged.
 func isUnreadable(err error) bool {
