@@ -68,7 +68,8 @@ const (
 	EventReplayFailed
 	// EventNoReceiver: messages were not received, because their subject has no subscribers. Only publishers with
 	// Config.NeedReceiver emit it. Sets Subject (of the first message), Unconfirmed, AtRisk and Err (most often
-	// publisher.ErrNoReceiver). While the messages of a subject are sent again, it occurs whenever the reason changes.
+	// publisher.ErrNoReceiver). For messages that are sent again, it occurs again if the reason changes, or if Subject
+	// gets a receiver and the others do not.
 	EventNoReceiver
 	// EventStoreDelayed: JetStream is not available, and Store sends a message again. Only publishers emit it, at most
 	// once a second. Sets Subject and Err.

@@ -91,7 +91,8 @@ type retryQueue struct {
 	maxSendNumber int64       // the highest sendNumber of the messages that failed
 	nextTrial     time.Time
 	wait          time.Duration // from the last failed trial to nextTrial
-	reported      string        // the reason in the latest EventNoReceiver for the subject
+	reason        string        // the error of the oldest message, for which the others wait
+	reportedAs    string        // the subject in the EventNoReceiver that has reported this reason, or empty
 }
 
 const (
@@ -183,6 +184,7 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 	q.maxSendNumber = max(q.maxSendNumber, m.sendNumber)
 	i, _ := slices.BinarySearchFunc(q.messages, m, byNumber)
 	q.messages = slices.Insert(q.messages, i, m)
+	t.updateReason(q)
 }
 
 // isPermanent reports whether a message would fail with the same error if it were sent again: a stream refuses it, it

@@ -33,34 +33,37 @@ func (t *msgTracker) takeLost(finished int64) (lost []*trackedMsg) {
 func (t *msgTracker) takeDelayed() [][]*trackedMsg {
 	byReason := make(map[string][]*trackedMsg)
 	for _, q := range t.retries {
-		reason := q.reason()
-		if reason == nil || reason.Error() == q.reported {
+		if q.reportedAs != "" || q.sendsAll {
 			continue
 		}
-		q.reported = reason.Error()
-		group := byReason[q.reported]
+		group := byReason[q.reason]
 		if q.trial != nil {
 			group = append(group, q.trial)
 		}
-		byReason[q.reported] = append(group, q.messages...)
+		byReason[q.reason] = append(group, q.messages...)
 	}
 	if len(byReason) == 0 {
 		return nil
 	}
 	for _, group := range byReason {
 		slices.SortFunc(group, byNumber)
+		for _, m := range group {
+			t.retries[m.subject].reportedAs = group[0].subject
+		}
 	}
 	return slices.SortedFunc(maps.Values(byReason), func(a, b []*trackedMsg) int { return byNumber(a[0], b[0]) })
 }
 
-// reason returns the error of the oldest message, for which the others wait. It is nil if they wait no longer.
-func (q *retryQueue) reason() error {
-	if q.sendsAll {
-		return nil
+// updateReason is called after a failed message was added to q. An event names only one subject. So q is also reported
+// again if that subject no longer waits for the same reason.
+func (t *msgTracker) updateReason(q *retryQueue) {
+	oldest := q.messages[0]
+	if q.trial != nil && q.trial.number < oldest.number {
+		oldest = q.trial
 	}
-	oldest := q.trial
-	if oldest == nil || len(q.messages) > 0 && q.messages[0].number < oldest.number {
-		oldest = q.messages[0]
+	reason := oldest.err.Error()
+	named := t.retries[q.reportedAs]
+	if reason != q.reason || named == nil || named.reason != reason {
+		q.reason, q.reportedAs = reason, ""
 	}
-	return oldest.err
 }

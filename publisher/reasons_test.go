@@ -74,6 +74,16 @@ func TestEachReasonForRetriesIsReportedOnce(t *testing.T) {
 			scriptedStream{"0": {answerNoLeader}, "1": {answerFull}},
 			[]string{"a: no leader", "b: full"},
 		},
+		"two subjects have the same reason": {
+			[]string{"a", "b"},
+			scriptedStream{"0": {answerFull}, "1": {answerFull}},
+			[]string{"a: full"},
+		},
+		"only the named subject recovers": {
+			[]string{"a", "b"},
+			scriptedStream{"0": {answerFull, answerStored}, "1": {answerFull}},
+			[]string{"a: full", "b: full"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
