@@ -39,11 +39,12 @@ func (c *Conn) Watch() {
 	if !isFirst {
 		return
 	}
-	// Owned by the transport. Ends with it.
-	go c.runWatcher(w)
 	// Owned by the transport. Ends with it, when no write holds nats.go's lock.
 	go c.runPinger()
-	c.SendPing() // its PONG confirms all subscriptions
+	// The PONG confirms all subscriptions. A watcher that found no PING would send another one.
+	c.SendPing()
+	// Owned by the transport. Ends with it.
+	go c.runWatcher(w)
 }
 
 // IsWatched reports whether Watch was called.
