@@ -66,13 +66,13 @@ func TestFeed(t *testing.T) {
 
 	second := startBroker(t, port)
 	defer second.Shutdown(context.Background())
+	gap, _ := f.counts()
 	if err := f.Connect(ctx); err != nil {
 		t.Fatal(err)
 	}
-	gap, _ := f.counts()
 	testenv.Eventually(t, "the new broker confirms", func() bool { _, c := f.counts(); return c > confirmed+50 })
 	for _, taken := range f.Taken() {
-		if taken.N > offered && taken.N < gap-1 {
+		if taken.N > offered && taken.N < gap {
 			t.Errorf("number %d is confirmed, and was never published", taken.N)
 		}
 	}
