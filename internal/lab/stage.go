@@ -128,10 +128,24 @@ func (s *Stage) Login() (user, password string) {
 func (s *Stage) connectFeed(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
-	if err := s.Feed.Connect(ctx); err != nil {
+	if err := keepConnecting(ctx, s.Feed.Connect); err != nil {
 		return err
 	}
-	return s.Receiver.Connect(ctx)
+	return keepConnecting(ctx, s.Receiver.Connect)
+}
+
+// keepConnecting calls connect until it succeeds or ctx ends. nats-server gives a login 2 s, which a busy machine can exceed.
+func keepConnecting(ctx context.Context, connect func(context.Context) error) error {
+	for {
+		err := connect(ctx)
+		if err == nil {
+			return nil
+		}
+		ended := fault.Wait(ctx, 100*time.Millisecond)
+		if ended != nil {
+			return err
+		}
+	}
 }
 
 // startClient starts a client and waits until it receives messages.
