@@ -3,6 +3,7 @@
 package loadbalancer_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,10 +12,12 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/cluster"
 	"vigil/internal/programs/proxy"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/subscriber"
 )
 
@@ -64,10 +67,17 @@ func subscribe(t *testing.T, r *receiver, url string, server *cluster.Server) {
 		options = append(options, nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2))
 	case guarded, guardSubscribe:
 		options = append(options, guard.Option(guard.Config{PausedWait: r.pausedWait, OnEvent: r.events.Add}))
-	case proxied:
-		url = startProxy(t, r, url)
 	}
-	nc := connectNATS(t, url, server, options)
+	var nc *nats.Conn
+	testenv.Eventually(t, "a connection to the server that will fail", func() bool {
+		if r.library == proxied {
+			nc = tryProxy(t, r, url, server, options)
+		} else {
+			nc = tryNATS(t, url, server, options)
+		}
+		return nc != nil
+	})
+	t.Cleanup(nc.Close)
 	handle := func(m *nats.Msg) { r.add(m.Data) }
 	var err error
 	if r.library == guardSubscribe {
@@ -78,22 +88,17 @@ func subscribe(t *testing.T, r *receiver, url string, server *cluster.Server) {
 	testenv.Must(t, err)
 }
 
-// connectNATS connects until it reaches the server: Vigil's proxy advances the round robin with a connection of its own.
-func connectNATS(t *testing.T, url string, server *cluster.Server, options []nats.Option) (nc *nats.Conn) {
-	testenv.Eventually(t, "a connection to the server that will fail", func() bool {
-		var err error
-		nc, err = nats.Connect(url, options...) // with natsclient's long timeout, a dial to the dead server would take minutes
-		if err != nil {
-			t.Log(err)
-			return false
-		}
-		if nc.ConnectedServerId() != server.Local.ConnectedServerId() {
-			nc.Close()
-			return false
-		}
-		return true
-	})
-	t.Cleanup(nc.Close)
+// tryNATS returns nil unless HAProxy's round robin leads to the server.
+func tryNATS(t *testing.T, url string, server *cluster.Server, options []nats.Option) *nats.Conn {
+	nc, err := nats.Connect(url, options...) // with natsclient's long timeout, a dial to the dead server would take minutes
+	if err != nil {
+		t.Log(err)
+		return nil
+	}
+	if nc.ConnectedServerId() != server.Local.ConnectedServerId() {
+		nc.Close()
+		return nil
+	}
 	return nc
 }
 
@@ -119,21 +124,37 @@ func subscribeVigil(t *testing.T, r *receiver, url string, server *cluster.Serve
 	testenv.Must(t, err)
 }
 
-// startProxy starts Vigil's proxy in front of url, and returns the proxy's URL.
-func startProxy(t *testing.T, r *receiver, url string) string {
+// tryProxy is like tryNATS, through a new proxy. If HAProxy is slow once, a proxy may prefer an announced address from then on.
+func tryProxy(t *testing.T, r *receiver, url string, server *cluster.Server, options []nats.Option) *nats.Conn {
+	var events eventlog.Log
 	p, err := proxy.Listen(proxy.Config{
 		Servers:    url,
 		Listen:     "127.0.0.1:0",
 		PausedWait: r.pausedWait,
 		OnEvent: func(e proxy.Event) {
 			if e.Note == "" {
+				events.Add(e.Event)
 				r.events.Add(e.Event)
 			}
 		},
 	})
 	testenv.Must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	t.Cleanup(stop)
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = p.Serve(t.Context()) }) // ends with the test, after all messages were counted
+	serving.Go(func() { _ = p.Serve(ctx) }) // ends with the test, after all messages were counted
 	t.Cleanup(serving.Wait)
-	return "nats://" + p.Addr().String()
+
+	nc := tryNATS(t, "nats://"+p.Addr().String(), server, options)
+	if nc == nil {
+		stop()
+		return nil
+	}
+	connected := events.Next(t, connection.EventConnected)
+	if connected.Server != url {
+		nc.Close()
+		stop()
+		return nil
+	}
+	return nc
 }
