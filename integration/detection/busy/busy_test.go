@@ -16,6 +16,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/subscriber"
 )
 
@@ -40,6 +41,7 @@ func TestMain(m *testing.M) {
 // clientGroup counts the events of all clients.
 type clientGroup struct {
 	broker *fault.Process
+	events [clients]eventlog.Log
 
 	mu       sync.Mutex
 	losses   []*subscriber.Loss
@@ -112,14 +114,10 @@ func TestBrokerStandsStill(t *testing.T) {
 			testenv.Must(t, s.Flush(t.Context()))
 		}
 		c.await(t, "all are back", func() bool { return c.back == len(c.losses) })
-		again := 0
-		for _, s := range subs {
+		for i, s := range subs {
 			if s.Stats().Connection.Connections > 1 {
-				again++
+				t.Fatalf("client %d has a new connection:\n%v", i, &c.events[i])
 			}
-		}
-		if again > 0 {
-			t.Errorf("%d clients have closed their connection", again)
 		}
 	})
 }
@@ -163,7 +161,11 @@ func (c *clientGroup) connect(t *testing.T, url string) []*subscriber.Subscriber
 		turns <- struct{}{}
 		all.Go(func() {
 			defer func() { <-turns }()
-			s, err := subscriber.Connect(t.Context(), url, subscriber.Config{OnEvent: c.on, KeepTrying: true})
+			record := func(e subscriber.Event) {
+				c.events[i].Add(e)
+				c.on(e)
+			}
+			s, err := subscriber.Connect(t.Context(), url, subscriber.Config{OnEvent: record, KeepTrying: true})
 			if err != nil {
 				t.Error(err)
 				return
