@@ -9,7 +9,7 @@ globalThis.crypto ??= webcrypto; // Node 18 has it under another name only
 const { connect } = await import("@nats-io/transport-node");
 
 const [servers, subject, options] = process.argv.slice(2);
-const nc = await connect({ servers, name: "suite", maxReconnectAttempts: -1, ...JSON.parse(options) });
+const nc = await connect({ servers, name: "suite", maxReconnectAttempts: -1, waitOnFirstConnect: true, ...JSON.parse(options) });
 nc.subscribe(subject, { callback: (err, m) => { if (!err) process.stdout.write(JSON.stringify(m.string()) + "\n"); } });
 process.stdin.on("end", () => process.exit(0));
 process.stdin.resume();

@@ -57,7 +57,7 @@ func beListener(url string) int {
 		defer mu.Unlock()
 		_ = out.Encode(l)
 	}
-	cfg := subscriber.Config{OnEvent: func(e subscriber.Event) {
+	cfg := subscriber.Config{KeepTrying: true, OnEvent: func(e subscriber.Event) {
 		tell(listenerLine{Kind: e.Kind.String(), Reason: e.String(), From: e.DeafFrom, To: e.DeafTo, At: e.At})
 	}}
 	if os.Getenv(listenerBlindEnv) != "" {
@@ -165,6 +165,7 @@ func TestClientIsStopped(t *testing.T) {
 				t.Parallel()
 				b, env := start(t)
 				out := new(listenerOutput)
+				started := time.Now()
 				p, err := fault.StartProcess(withTimeout(t), fault.Command{Env: []string{listenerEnv + "=" + b.URL(), env}, Stderr: out})
 				testenv.Must(t, err)
 				t.Cleanup(p.Kill)
@@ -198,55 +199,74 @@ func TestClientIsStopped(t *testing.T) {
 						t.Fatalf("deaf:\n%s", out.events())
 					}
 				}
-				checkDeaf(t, numbers, out, runtime.GOOS == "linux" && kind != "blind" && kind != "large")
+				deaf := deafnessOf(numbers, out)
+				deaf.checkAllReported(t)
+				if runtime.GOOS == "linux" && kind != "blind" && kind != "large" {
+					deaf.checkNoExcess(t, started)
+				}
 			})
 		}
 	}
 }
 
-// checkDeaf compares the missed messages with the deaf windows, up to the last message received. With exact, a window
-// must not be too long. It begins with the last answered PING, which was sent up to the heartbeat's bound before the last
-// message. It ends with the PONG for the new SUB, so it includes the messages that were sent while that PONG was on its way.
-func checkDeaf(t *testing.T, numbers []publishTimes, out *listenerOutput, exact bool) {
-	t.Helper()
+// way is the time that a message needs from the broker to the client's kernel.
+const way = 100 * time.Millisecond
+
+// covers reports whether a message may belong to the line's deaf window.
+func (l listenerLine) covers(m publishTimes) bool {
+	return m.to.Add(way).After(l.From) && m.from.Before(l.To)
+}
+
+// deafness has the missed messages up to the last received one, and the reported windows.
+type deafness struct {
+	missed  []publishTimes
+	windows []listenerLine
+	events  string
+}
+
+func deafnessOf(numbers []publishTimes, out *listenerOutput) deafness {
+	d := deafness{events: out.events()}
 	got := make(map[int]bool)
 	last := 0
-	var windows []listenerLine
 	for _, l := range out.lines() {
-		if l.Got > 0 {
-			got[l.Got], last = true, max(last, l.Got)
-		}
+		got[l.Got], last = true, max(last, l.Got)
 		if l.Kind == connection.EventResumed.String() {
-			windows = append(windows, l)
-		}
-		if exact && l.To.After(l.At) {
-			t.Errorf("a deaf window ends %v after its event:\n%s", l.To.Sub(l.At), out.events())
+			d.windows = append(d.windows, l)
 		}
 	}
-	// A message needs some time from the broker to the client's kernel.
-	const way = 100 * time.Millisecond
-	early := heartbeat.Default().Bound() + way
-	outside, within, missed := 0, 0, 0
 	for n := 1; n <= last; n++ {
-		m := numbers[n]
-		touched := slices.ContainsFunc(windows, func(w listenerLine) bool { return m.to.Add(way).After(w.From) && m.from.Before(w.To) })
-		inside := slices.ContainsFunc(windows, func(w listenerLine) bool { return m.from.After(w.From.Add(early)) && m.to.Add(way).Before(w.To) })
-		isLastBeforeGap := n < last && !got[n+1]
-		switch {
-		case !got[n]:
-			if missed++; !touched {
-				outside++
-			}
-		case inside && isLastBeforeGap:
-			within++
+		if !got[n] {
+			d.missed = append(d.missed, numbers[n])
 		}
 	}
-	t.Logf("%d of %d missed", missed, last)
-	if outside > 0 {
-		t.Errorf("%d of %d messages missed outside of the reported deaf windows:\n%s", outside, missed, out.events())
+	return d
+}
+
+func (d deafness) checkAllReported(t *testing.T) {
+	t.Helper()
+	outside := slices.Clone(d.missed)
+	for _, w := range d.windows {
+		outside = slices.DeleteFunc(outside, w.covers)
 	}
-	if exact && within > 0 {
-		t.Errorf("%d deaf windows begin long before their first missed message:\n%s", within, out.events())
+	if len(outside) > 0 {
+		t.Errorf("%d of %d messages missed outside of the reported deaf windows:\n%s", len(outside), len(d.missed), d.events)
+	}
+}
+
+// checkNoExcess checks that the windows are not too long. A window lasts from the last answered PING to the PONG for the
+// new SUB. So it has received messages at both ends: the kernel of a stopped client still takes them, and a PONG can be late.
+func (d deafness) checkNoExcess(t *testing.T, started time.Time) {
+	t.Helper()
+	for _, w := range d.windows {
+		isLong := w.To.Sub(w.From) > heartbeat.Default().Bound()+2*way
+		switch {
+		case w.To.After(w.From) && w.From.Before(started):
+			t.Errorf("a deaf window begins before the client's first PING:\n%s", d.events)
+		case w.To.After(w.At):
+			t.Errorf("a deaf window ends after its event:\n%s", d.events)
+		case isLong && !slices.ContainsFunc(d.missed, w.covers):
+			t.Errorf("no message was missed in a long deaf window:\n%s", d.events)
+		}
 	}
 }
 
