@@ -100,9 +100,15 @@ func (p *peer) write(data []byte) error {
 
 // closeWrite ends the output after all that was sent. Close would send a reset if input is unread, and a reset discards
 // the data that has not arrived yet.
-func (p *peer) closeWrite() {
+func (p *peer) closeWrite() { p.closeWriteAfter(nil) }
+
+// closeWriteAfter sends last before it ends the output. No other write comes between the two.
+func (p *peer) closeWriteAfter(last []byte) {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
+	if len(last) > 0 {
+		_ = p.write(last) // the peer may be gone
+	}
 	if p.writeErr == nil {
 		p.hasSentAll.Store(true)
 	}

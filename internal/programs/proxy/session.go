@@ -326,8 +326,7 @@ func (s *session) refuse(err error) (isRefused bool) {
 	reason, ok := refusalOf(err)
 	if ok {
 		s.proxy.status.note(s.identity.Load().String(), "refused: "+reason.Error())
-		_ = s.client.send(batch{data: reason.reply()}) // the client may be gone
-		s.client.closeWrite()
+		s.client.closeWriteAfter(reason.reply())
 	}
 	return ok
 }
