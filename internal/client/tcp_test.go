@@ -69,7 +69,11 @@ func (p *tcpPeer) serve(nc net.Conn) {
 	buf, end := make([]byte, 1<<20), 0
 	var op wire.Op
 	for {
-		n, err := nc.Read(buf[end:])
+		space := buf[end:]
+		if p.rate > 0 { // the sleep after a large read would look like a hang
+			space = space[:16<<10]
+		}
+		n, err := nc.Read(space)
 		if err != nil {
 			return
 		}

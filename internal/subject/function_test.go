@@ -19,7 +19,7 @@ func TestMappingFunctions(t *testing.T) {
 			t.Fatal(err)
 		}
 		b, subject := make([]byte, 0, 100), []byte("abcde.-x--y-")
-		if allocs := testing.AllocsPerRun(1, func() { b = m.Append(b[:0], subject) }); allocs > 0 {
+		if allocs := testing.AllocsPerRun(100, func() { b = m.Append(b[:0], subject) }); allocs > 0 {
 			t.Errorf("%s: %v allocations", to, allocs)
 		}
 		if got := string(b); got != want || !Match(m.Pattern(), got) {

@@ -91,7 +91,7 @@ func TestDeletedOriginOnAFullLink(t *testing.T) {
 func TestMoveEndsOnADeadLink(t *testing.T) {
 	s := newNarrowScene(t, loads[0])
 	s.shape = shape{pause: time.Hour}
-	err := s.move(s.storeAtLeaf(func(s *scene, hub *url.URL) *nats.Conn {
+	err := s.move(moveTimeout, s.storeAtLeaf(func(s *scene, hub *url.URL) *nats.Conn {
 		return s.startLeaf(broker.LeafRemote{URLs: []string{hub.String()}, PausedWait: -1}) // the link's kernel acknowledges data
 	}))
 	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "the mirror has stayed") {

@@ -35,16 +35,19 @@ func mirrorAtHub(s *scene) {
 }
 
 func moveToHub(s *scene) {
-	s.must(s.move(s.storeAtLeaf(vigilLeaf)))
+	s.must(s.move(moveTimeout+s.shape.pause, s.storeAtLeaf(vigilLeaf)))
 	s.readStreamAt(s.far)
 }
 
-// move is vigil move. Its timeout is shorter than the time of a large message on the narrow link.
-func (s *scene) move(near *nats.Conn) error {
+// moveTimeout is shorter than the time of a large message on the narrow link. A pause of the hub is no progress, so it counts.
+const moveTimeout = 3 * time.Second
+
+// move is vigil move.
+func (s *scene) move(timeout time.Duration, near *nats.Conn) error {
 	return move.Run(s.ctx, move.Options{
 		Broker:   s.connectPublisher(serverURL(near), publisher.Config{}),
 		Cluster:  s.connectPublisher(serverURL(s.far), publisher.Config{}),
-		Replicas: 1, Timeout: 3 * time.Second, MaxPause: 5 * time.Second, AckWait: 5 * time.Second,
+		Replicas: 1, Timeout: timeout, MaxPause: 5 * time.Second, AckWait: 5 * time.Second,
 		Print: func(_, line string) { s.t.Log(line) },
 	}, []string{stream})
 }

@@ -199,8 +199,7 @@ func TestClientIsStopped(t *testing.T) {
 						t.Fatalf("deaf:\n%s", out.events())
 					}
 				}
-				deaf := deafnessOf(numbers, out)
-				deaf.checkAllReported(t)
+				deaf := awaitReports(t, numbers, out)
 				if runtime.GOOS == "linux" && kind != "blind" && kind != "large" {
 					deaf.checkNoExcess(t, started)
 				}
@@ -242,15 +241,22 @@ func deafnessOf(numbers []publishTimes, out *listenerOutput) deafness {
 	return d
 }
 
-func (d deafness) checkAllReported(t *testing.T) {
+// awaitReports waits until each missed message is in a deaf window. The event can come after the first new messages.
+func awaitReports(t *testing.T, numbers []publishTimes, out *listenerOutput) (d deafness) {
 	t.Helper()
-	outside := slices.Clone(d.missed)
-	for _, w := range d.windows {
-		outside = slices.DeleteFunc(outside, w.covers)
-	}
-	if len(outside) > 0 {
+	var outside []publishTimes
+	areReported := testenv.Poll(func() bool {
+		d = deafnessOf(numbers, out)
+		outside = slices.Clone(d.missed)
+		for _, w := range d.windows {
+			outside = slices.DeleteFunc(outside, w.covers)
+		}
+		return len(outside) == 0
+	})
+	if !areReported {
 		t.Errorf("%d of %d messages missed outside of the reported deaf windows:\n%s", len(outside), len(d.missed), d.events)
 	}
+	return d
 }
 
 // checkNoExcess checks that the windows are not too long. A window lasts from the last answered PING to the PONG for the

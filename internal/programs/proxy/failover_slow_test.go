@@ -21,6 +21,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/lines"
+	"vigil/internal/errno"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -347,8 +348,11 @@ func TestCrashWhileBothDirectionsAreBlocked(t *testing.T) {
 	other.Heal(t)
 	// The server does not read any more. The client reads only after its write.
 	inBackground(func() { _ = server.Send(download) })
-	testenv.Must(t, client.Send(upload))
-	readRest(t, client)
+	err := client.Send(upload)
+	if !errno.IsReset(err) { // the proxy ends an upload that continues for seconds after the loss
+		testenv.Must(t, err)
+		readRest(t, client)
+	}
 	if e := p.events.Next(t, connection.EventLost); !e.Loss.Cause.Stale() {
 		t.Error(e)
 	}
