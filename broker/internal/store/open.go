@@ -243,6 +243,9 @@ func (s *Store) removeLeftovers(st *Stream) error {
 	}
 	synced := false // st.dir() was synced
 	keep, kept := st.lostChanges || st.lacksSavedFile(numbers), 0
+	if keep && s.err != nil { // this Open reports nothing, so the next one must still find the files
+		return nil
+	}
 	for _, n := range numbers {
 		inUse := st.segmentInFile(n) != nil
 		isGarbage := slices.ContainsFunc(s.garbage, func(g garbage) bool { return g.file == st.file(n) })

@@ -86,3 +86,17 @@ func TestFullDiskHidesNoFailedRead(t *testing.T) {
 		t.Errorf("the store's error is %v, want both causes", err)
 	}
 }
+
+// After a rename, no later Open would report the file's messages, or skip their sequences.
+func TestFailedOpenLeavesFilesWithLostMessages(t *testing.T) {
+	files := vfs.Memory()
+	st := sparseStream(t, files)
+	unknown := st.file(st.nextFile + 1)
+	testenv.Must(t, vfs.Replace(files, unknown, [][]byte{[]byte(version1)}))
+	st.lostChanges = true
+	st.setWriteErr(syscall.ENOSPC)
+
+	testenv.Must(t, st.store.removeLeftovers(st))
+	_, err := vfs.ReadFile(files, unknown)
+	testenv.Must(t, err)
+}
