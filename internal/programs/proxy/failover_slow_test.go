@@ -349,12 +349,15 @@ func TestCrashWhileBothDirectionsAreBlocked(t *testing.T) {
 	// The server does not read any more. The client reads only after its write.
 	inBackground(func() { _ = server.Send(download) })
 	err := client.Send(upload)
-	if !errno.IsReset(err) { // the proxy ends an upload that continues for seconds after the loss
+	endedAt := time.Now()
+	lost := p.events.Next(t, connection.EventLost)
+	if !lost.Loss.Cause.Stale() {
+		t.Error(lost)
+	}
+	isCutOff := errno.IsReset(err) && endedAt.Sub(lost.At) >= maxDeadWrites // on a busy machine, the upload takes that long
+	if !isCutOff {
 		testenv.Must(t, err)
 		readRest(t, client)
-	}
-	if e := p.events.Next(t, connection.EventLost); !e.Loss.Cause.Stale() {
-		t.Error(e)
 	}
 }
 
