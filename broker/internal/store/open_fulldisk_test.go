@@ -10,6 +10,8 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
+var errNoSpace = errors.New("no space left")
+
 // quotaDisk has only the space of the files that are removed from it.
 type quotaDisk struct {
 	vfs.FS
@@ -42,7 +44,7 @@ func (f quotaFile) WriteAt(p []byte, offset int64) (int, error) {
 	}
 	growth := max(0, offset+int64(len(p))-size)
 	if growth > f.disk.free {
-		return 0, syscall.ENOSPC
+		return 0, errNoSpace
 	}
 	f.disk.free -= growth
 	return f.File.WriteAt(p, offset)
@@ -63,8 +65,8 @@ func TestFailedOpenMakesSpaceForTheNext(t *testing.T) {
 	cfg := st.store.cfg
 	cfg.FS = &quotaDisk{FS: files}
 	_, err := Open(cfg)
-	if !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("the first Open returned %v, want ENOSPC", err)
+	if !errors.Is(err, errNoSpace) {
+		t.Fatalf("the first Open returned %v, want a full disk", err)
 	}
 	s, err := Open(cfg)
 	testenv.Must(t, err)
@@ -80,9 +82,9 @@ func TestFailedOpenMakesSpaceForTheNext(t *testing.T) {
 func TestFullDiskHidesNoFailedRead(t *testing.T) {
 	s := mustOpen(t, Config{FS: vfs.Memory()})
 	st := s.Create("A", Limits{}, nil)
-	st.setWriteErr(syscall.ENOSPC)
+	st.setWriteErr(errNoSpace)
 	st.setReadErr(syscall.EMFILE)
-	if err := st.StoreErr(); !errno.IsExhausted(err) || !errors.Is(err, syscall.ENOSPC) {
+	if err := st.StoreErr(); !errno.IsExhausted(err) || !errors.Is(err, errNoSpace) {
 		t.Errorf("the store's error is %v, want both causes", err)
 	}
 }
@@ -94,7 +96,7 @@ func TestFailedOpenLeavesFilesWithLostMessages(t *testing.T) {
 	unknown := st.file(st.nextFile + 1)
 	testenv.Must(t, vfs.Replace(files, unknown, [][]byte{[]byte(version1)}))
 	st.lostChanges = true
-	st.setWriteErr(syscall.ENOSPC)
+	st.setWriteErr(errNoSpace)
 
 	testenv.Must(t, st.store.removeLeftovers(st))
 	_, err := vfs.ReadFile(files, unknown)
