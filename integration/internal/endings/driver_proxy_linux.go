@@ -54,8 +54,9 @@ func (c *proxied) awaitReports() {
 	err := testenv.Await(c.t, "the proxy's stop", c.stopped)
 	c.log(fmt.Sprint("the proxy's stop returns ", err))
 
-	// The proxy cannot count the messages that nats.go has dropped from its own buffer.
-	isUnwritten := func(message int) bool { return !bytes.Contains(c.written, fmt.Appendf(nil, "  %d\r\n", message)) }
+	// The proxy cannot count the messages that nats.go has dropped from its own buffer. The pattern has three spaces of
+	// the payload's padding, because two also precede the ID in a SUB.
+	isUnwritten := func(message int) bool { return !bytes.Contains(c.written, fmt.Appendf(nil, "   %d\r\n", message)) }
 	c.locked(func() { c.account.accepted = slices.DeleteFunc(c.account.accepted, isUnwritten) })
 }
 
