@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -59,6 +60,33 @@ func TestProtection(t *testing.T) {
 		_, rest, _ := strings.Cut(string(metrics(reports)), series)
 		if gauge, _, _ := strings.Cut(rest, "\n"); gauge != c.gauge {
 			t.Errorf("%v, %v: the gauge is %q, want %q", c.status.State, c.status.Protection, gauge, c.gauge)
+		}
+	}
+}
+
+// A subscriber that cannot read its stream is not ready. It is alive, because a restart would not repair the stream.
+func TestReplayFailed(t *testing.T) {
+	connected := connection.Status{State: connection.StateConnected}
+	healthy := connection.Report{Client: "publisher", Status: connected}
+	failed := connection.Report{Client: "subscriber", Status: connected, ReplayErr: errors.New("stream not found")}
+	lost := failed
+	lost.Status = connection.Status{State: connection.StateReconnecting, Loss: &connection.Loss{Cause: connection.CauseClosed}}
+	const cannotRead = "a subscription cannot read its stream: stream not found"
+	for name, c := range map[string]struct {
+		reports        []connection.Report
+		status, reason string // the reason is that of the first client
+	}{
+		"connected":           {[]connection.Report{failed, healthy}, statusReplayFailed, cannotRead},
+		"after a healthy one": {[]connection.Report{healthy, failed}, statusReplayFailed, ""},
+		"before a deaf one":   {[]connection.Report{failed, lost}, statusDeaf, cannotRead},
+		"after a deaf one":    {[]connection.Report{lost, failed}, statusDeaf, lost.Status.Loss.Error()},
+	} {
+		ready, protected, live := readiness(c.reports), protection(c.reports), liveness(c.reports)
+		if ready.Status != c.status || protected.Status != c.status || live.Status != statusOK {
+			t.Errorf("%s: readyz is %q, protectedz %q, livez %q", name, ready.Status, protected.Status, live.Status)
+		}
+		if got := ready.Clients[0].Reason; got != c.reason {
+			t.Errorf("%s: the reason is %q, want %q", name, got, c.reason)
 		}
 	}
 }

@@ -7,8 +7,8 @@
 // package guard watches, pass guard.Client(nc).
 //
 //	path          response
-//	/readyz       200 if messages arrive and can be sent; 503 if a connection is lost, or if its
-//	              broker does not answer
+//	/readyz       200 if messages arrive and can be sent; 503 if a connection is lost, if its
+//	              broker does not answer, or if a subscription cannot read its stream
 //	/livez        200 even if a connection is lost, since the client reconnects by itself; 503 only
 //	              if a client has stopped reconnecting
 //	/protectedz   as /readyz, but also 503 while a subscription with subscriber.Redundant depends
