@@ -91,6 +91,15 @@ func (b *Broker) AwaitConnect(t testing.TB, bounds ...Bound) *Target {
 // A subscription that the broker has refused does not count. But the kit does not know accounts, nor a deny
 // rule for a part of a wildcard subscription. In a cluster, the subscriptions at all servers count, and
 // AwaitSubscribers returns when every running server knows them.
+//
+// A connection that reads a stream counts as one subscription, from its first pull request until it is closed or
+// its broker crashes. One filter of the consumer must cover subject, or the consumer must have none. It does not
+// count if the broker has refused the request, or if the stream stores no message to subject. Push consumers
+// do not count.
+//
+// The kit takes the filters, and the subjects of streams, from the answers of the JetStream API to any of its
+// clients. So one client must have created the consumer or looked it up, as client libraries do. The kit
+// does not distinguish streams that have the same name in different accounts or domains.
 func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ...Bound) {
 	t.Helper()
 	ctx, cancel, name := b.waitContext(t, bounds)
@@ -106,7 +115,9 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 // the reply subject PREFIX.RANDOM or PREFIX.RANDOM.TOKEN, they are also that subject, and PREFIX.RANDOM and
 // PREFIX.RANDOM.* with any random token.
 //
-// It also waits for clients that have not reconnected after an earlier fault. If your test has stopped
+// So AwaitReconnect does not wait for the pull requests of a client that reads a stream. AwaitSubscribers does.
+//
+// AwaitReconnect also waits for clients that have not reconnected after an earlier fault. If your test has stopped
 // such a client, wait for the others by their names: see [By].
 //
 // After Freeze and BlackHole, a client may still have its old connection. It then counts as connected

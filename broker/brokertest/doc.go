@@ -54,7 +54,7 @@
 // Do not sleep in a test. These methods wait until:
 //
 //	AwaitConnect        a client is connected
-//	AwaitSubscribers    subscriptions are in effect
+//	AwaitSubscribers    subscriptions are in effect, or readers of streams have sent pull requests
 //	AwaitStale          the clients have detected that the broker is silent
 //	AwaitReconnect      the clients are connected again, with all their subscriptions
 //	AwaitIdle           no more messages are sent

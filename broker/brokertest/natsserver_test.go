@@ -18,6 +18,14 @@ import (
 
 func init() {
 	brokers["nats-server"] = func(t *testing.T) *brokertest.Broker { return natstest.Start(t) }
+	streamBrokers["nats-server"] = func(t *testing.T, c brokertest.Config) *brokertest.Broker {
+		return natstest.Start(t, natstest.Config{Config: c, JetStream: true, Server: func(o *server.Options) {
+			permissions := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{forbiddenPull}}}
+			o.Username, o.Password = "", ""
+			o.Users = []*server.User{{Username: c.User, Password: c.Password, Permissions: permissions}}
+			o.JetStreamDomain = "hub"
+		}})
+	}
 }
 
 func TestMissedWithAMappedSubject(t *testing.T) {

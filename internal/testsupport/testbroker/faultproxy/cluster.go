@@ -25,6 +25,7 @@ type Cluster struct {
 	changed      chan struct{} // closed and replaced after each change, to wake waiting goroutines
 	timeline     timeline
 	inboxes      inboxes
+	catalog      catalog
 	messages     messages         // sent with Publish
 	lastFault    *affectedConns   // the last fault that affected a client, or nil
 	serverFaults []*affectedConns // the ownFault of each server that has one, the oldest first
@@ -48,6 +49,7 @@ func NewCluster(size int, awaitInterest func(context.Context) error) *Cluster {
 		conns:         make(map[*conn]struct{}),
 		changed:       make(chan struct{}),
 		inboxes:       newInboxes(),
+		catalog:       newCatalog(),
 	}
 }
 

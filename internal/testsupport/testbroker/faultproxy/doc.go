@@ -17,8 +17,9 @@
 // also works with the virtual time of testing/synctest. In such tests, clients connect over memory,
 // because synctest does not support sockets.
 //
-// The broker gets one thing that its clients have not sent: a PING after each SUB. Its PONG shows that the
-// broker has accepted the subscription. Clients do not get this PONG.
+// The broker gets one thing that its clients have not sent: a PING after each SUB, and after a connection's
+// first pull request to a consumer. Its PONG shows that the broker has accepted the subscription or the request.
+// Clients do not get this PONG.
 //
 // Data that was received but not yet forwarded is in a dataQueue, one for each direction. The queue
 // decides which data may be forwarded at a given time. Each connection has four goroutines: a reader and

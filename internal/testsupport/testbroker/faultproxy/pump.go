@@ -60,7 +60,8 @@ func (c *conn) readLoop(d Direction, src net.Conn) {
 	}
 }
 
-// takeAnswers records the broker's answers to SUBs. It returns data without the PONGs for added PINGs.
+// takeAnswers records the broker's answers to SUBs, and those of the JetStream API. It returns data without the
+// PONGs for added PINGs.
 func (c *conn) takeAnswers(data []byte) []byte {
 	ops := c.pongs.tap.feed(data)
 	isAdded := make([]bool, len(ops))
@@ -69,6 +70,7 @@ func (c *conn) takeAnswers(data []byte) []byte {
 	now := time.Now()
 	for i := range ops {
 		isAdded[i] = c.rec.afterAnswer(now, &ops[i])
+		c.proxy.catalog.learn(ops[i].apiAnswer)
 	}
 	if slices.Contains(isAdded, true) {
 		c.proxy.notifyLocked()

@@ -14,9 +14,10 @@ import (
 
 // This file finds out whether the broker has accepted a SUB. The protocol has no answer for an accepted SUB,
 // and the -ERR for a limit does not name the refused one. So the proxy adds a PING after each SUB: a refusal
-// arrives before its PONG. The proxy removes this PONG, so the client sees no difference.
+// arrives before its PONG. The proxy removes this PONG, so the client sees no difference. A
+// connection's first pull request to a consumer is checked in the same way.
 
-// addPings returns data with a PING after each SUB whose answer is outstanding. ops are the operations
+// addPings returns data with a PING after each operation that must be checked. ops are the operations
 // that end in data.
 func addPings(data []byte, ops []operation) []byte {
 	var out []byte
@@ -57,10 +58,19 @@ func (q *pingQueue) answer(now time.Time, op *operation) (isAdded bool) {
 	case op.kind == wire.Pong:
 		checked.accepted = now
 		return true
-	case op.kind == wire.Err && refusesSub(op.arg):
+	case op.kind == wire.Err && checked.isRefusedBy(op.arg):
 		checked.refusal = op.arg
 	}
 	return false
+}
+
+// isRefusedBy reports whether the argument of an -ERR refuses s. The -ERR must have arrived before the PONG
+// that checks s.
+func (s *subscription) isRefusedBy(arg string) bool {
+	if s.isPull {
+		return strings.Contains(arg, "Permissions Violation for Publish to "+strconv.Quote(s.subject))
+	}
+	return refusesSub(arg)
 }
 
 // refusals are the texts with which nats-server and Vigil's broker refuse a SUB, in lower case.

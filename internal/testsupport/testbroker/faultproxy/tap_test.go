@@ -69,6 +69,7 @@ func FuzzTap(f *testing.F) {
 	f.Add("HMSG a 1 r 12 50\r\nNATS/1.0\r\n\r\n"+strings.Repeat("x", 38)+"\r\nPING\r\n", uint8(23))
 	f.Add("hpub\ta  12 14 \nNATS/1.0\r\n\r\nhi\r\nPUB a 0\r\n\r\n", uint8(17))
 	f.Add("PUB a 2\r\nhi!\n", uint8(11))
+	f.Add("MSG a 1 57\r\n"+answerPrefix+`consumer_info_response"`+"\r\n", uint8(20))
 	f.Fuzz(func(t *testing.T, in string, cut uint8) {
 		for _, side := range []wire.Side{wire.FromClient, wire.FromBroker} {
 			whole, parts := newTap(side), newTap(side)
