@@ -29,6 +29,31 @@ var errNoGuard = errors.New("guard: subscribe: the connection has no guard; " +
 // Without a second server, with nats.NoEcho, or with a release of nats.go that the guard does not
 // support, the subscription works, but is not protected. The first call in a process checks that
 // release, which takes some milliseconds. Errors of nats.go are returned unchanged.
+//
+// If one server fails, the messages continue after a gap of about 50 ms. The price is twice the
+// traffic. The events Protected, Unprotected and LinesDiffer, and Status.Protection, show whether the
+// subscription has a second server now. Status.ProtectionErr has the reason if not.
+//
+// The deaf window of Resumed describes the connection's ordinary subscriptions. A LinesDiffer with
+// a deaf window reports discarded messages, or a guess about equal ones. The guard moves nats.go
+// away from a server that answers only with proof that both connections carry one flow of messages.
+//
+// # The extra connection
+//
+// All these subscriptions share one extra connection. It has the program's options, but none of its
+// handlers.
+//
+//   - It is replaced after a reconnect because the new login may have other permissions.
+//   - The guard closes it if a connection limit refuses the trial login or nats.go.
+//   - It calls your functions for credentials, possibly while nats.go reconnects. It also calls
+//     your dialer: give that a short timeout, because a reconnect waits for the call.
+//   - If logins at an address are refused, or reach the program's own server, the wait there
+//     doubles from 50 ms to 30 s.
+//   - Each server sees one subscription. The second server does not deliver what the program's own
+//     server refuses. An error for max_subscriptions names no subject, so each new subscription
+//     then counts as refused until it gets a message.
+//   - With allow_responses, only a connection that got a request can reply. So a replaced one stays
+//     open for 5 s.
 func Subscribe(nc *nats.Conn, subject string, handler nats.MsgHandler) (*Subscription, error) {
 	if handler == nil {
 		return nil, nats.ErrBadSubscription
