@@ -23,11 +23,11 @@ func TestChartAgreesWithThePages(t *testing.T) {
 	if len(counts) == 0 {
 		t.Fatal("the chart has no counts")
 	}
-	_, section, _ := strings.Cut(readFile(t, "docs/performance.md"), "### The host loses power")
+	_, section, _ := strings.Cut(readFile(t, "docs/reference/measurements.md"), "### The host loses power")
 	section, _, _ = strings.Cut(section, "\n#")
 	for _, count := range counts {
 		if !strings.Contains(section, "| "+count[1]+" |\n") {
-			t.Errorf("docs/performance.md has no row with the chart's %s missed messages", count[1])
+			t.Errorf("docs/reference/measurements.md has no row with the chart's %s missed messages", count[1])
 		}
 	}
 }

@@ -20,8 +20,8 @@ func pages(t *testing.T) []string {
 	if err != nil || len(docs) == 0 {
 		t.Fatalf("there are no pages under docs: %v", err)
 	}
-	broker, _ := fs.Glob(repository, "docs/broker/*.md")
-	return slices.Concat(docs, broker, []string{"README.md"})
+	reference, _ := fs.Glob(repository, "docs/reference/*.md")
+	return slices.Concat(docs, reference, []string{"README.md"})
 }
 
 func readFile(t *testing.T, name string) string {

@@ -38,7 +38,7 @@ func TestProgramsOfThePages(t *testing.T) {
 	}
 }
 
-// The examples that docs/clients.md links to as complete programs run as such. They have no output to compare, so
+// The examples that docs/go.md links to as complete programs run as such. They have no output to compare, so
 // go test only compiles them.
 func TestProgramsOfTheExamples(t *testing.T) {
 	packageLine, function := regexp.MustCompile(`^package \w+`), regexp.MustCompile(`func Example\w*`)

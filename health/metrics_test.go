@@ -1,23 +1,21 @@
 package health
 
 import (
-	"os"
+	"regexp"
 	"strings"
 	"testing"
 
 	"vigil/connection"
 )
 
-// The manual names every metric.
-func TestManual(t *testing.T) {
-	page, err := os.ReadFile("../docs/monitoring.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(metrics(nil))) {
-		name, found := strings.CutPrefix(line, "# TYPE vigil_client_")
-		if name, _, _ = strings.Cut(name, " "); found && !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("docs/monitoring.md does not name %s", name)
+// The HELP line is the only explanation of a metric.
+func TestEachMetricHasHelp(t *testing.T) {
+	text := string(metrics(nil))
+	for line := range strings.Lines(text) {
+		name, found := strings.CutPrefix(line, "# TYPE ")
+		name, _, _ = strings.Cut(name, " ")
+		if found && !regexp.MustCompile(`(?m)^# HELP `+name+` \S`).MatchString(text) {
+			t.Errorf("%s has no HELP line", name)
 		}
 	}
 }

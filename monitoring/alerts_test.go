@@ -130,7 +130,6 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := readFile(t, "../docs/broker/monitoring.md")
 	file := readRules(t, brokerRules)
 	metric := regexp.MustCompile(`\b(vigil_broker|jetstream_consumer)_[a-z_]+`)
 	reasons := regexp.MustCompile(`reason=~?"([a-z|]+)"`)
@@ -159,8 +158,8 @@ func TestAlerts(t *testing.T) {
 		t.Errorf("%d alerts", alerts)
 	}
 	for _, name := range regexp.MustCompile(`\bvigil_broker_[a-z_]+`).FindAll(metrics, -1) {
-		if !bytes.Contains([]byte(page), name) {
-			t.Errorf("docs/broker/monitoring.md does not explain %s", name)
+		if !bytes.Contains(metrics, []byte("# HELP "+string(name)+" ")) {
+			t.Errorf("%s has no HELP line", name)
 		}
 	}
 }

@@ -71,7 +71,7 @@
 // turns that off.
 //
 // A queue group misses messages even after EventResumed, which then has QueueGroupsAtRisk: the other
-// servers of a cluster continue to route a share to the dead member. docs/production.md#queue-groups
+// servers of a cluster continue to route a share to the dead member. docs/cluster.md#queue-groups
 // has the duration, and what helps.
 //
 // # Slow consumers

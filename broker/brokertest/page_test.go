@@ -12,7 +12,7 @@ import (
 	"vigil/subscriber"
 )
 
-// docs/test-kit.md links to this file, and shows parts of it word for word: see docs/pages_test.go.
+// docs/testing.md links to this file, and shows parts of it word for word: see docs/pages_test.go.
 
 // startMyApp starts the application under test. It sends the orders that it receives to the channel.
 func startMyApp(t *testing.T, url string) (orders <-chan string) {

@@ -58,7 +58,7 @@ func both(a, b app) app {
 	}
 }
 
-// These are the recipes of docs/test-kit.md for silent faults. They must pass for a client with short
+// These are the recipes of docs/testing.md for silent faults. They must pass for a client with short
 // timeouts. They must fail if one client does not notice the fault, even if another one does.
 func TestRecipes(t *testing.T) {
 	testenv.NeedAll(t)

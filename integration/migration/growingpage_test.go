@@ -24,12 +24,12 @@ import (
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
-// The configuration files and the vigil commands come from docs/broker/growing.md, with other ports. nats.go does the work
+// The configuration files and the vigil commands come from docs/reference/leaf-and-move.md, with other ports. nats.go does the work
 // of the nats tool.
 func TestGrowingPage(t *testing.T) {
 	natsserver.Need(t, "2.14", "vigil move")
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/broker/growing.md")
+	text, err := os.ReadFile("../../docs/reference/leaf-and-move.md")
 	testenv.Must(t, err)
 	page, dir, addrs := string(text), t.TempDir(), map[string]string{}
 	localize := func(text string) string {

@@ -73,7 +73,7 @@ func ask(t *testing.T, method, url, body string) (status int, text string) {
 	return response.StatusCode, string(read)
 }
 
-// otherCommands has the operations that docs/test-kit.md leaves to the OpenAPI file.
+// otherCommands has the operations that docs/testing.md leaves to the OpenAPI file.
 const otherCommands = `
 curl $CONTROL/v1/broker
 curl -d '{"subject": "orders.1", "data": "hello"}' $CONTROL/v1/publish
@@ -103,7 +103,7 @@ curl $CONTROL/v1/timeline
 curl "$CONTROL/v1/transcript?client=orders"
 `
 
-// The curl commands in docs/test-kit.md and otherCommands work, one after the other.
+// The curl commands in docs/testing.md and otherCommands work, one after the other.
 func TestCommandsOfThePage(t *testing.T) {
 	t.Parallel()
 	broker, control := runTestBroker(t)
@@ -117,7 +117,7 @@ func TestCommandsOfThePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands := 0
-	for line := range strings.Lines(read(t, "../../../docs/test-kit.md") + otherCommands) {
+	for line := range strings.Lines(read(t, "../../../docs/testing.md") + otherCommands) {
 		command, ok := strings.CutPrefix(strings.TrimSpace(line), "curl ")
 		if !ok {
 			continue

@@ -86,7 +86,7 @@ func TestModuleFromGit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	edit := regexp.MustCompile(`(?m)^go mod edit .*=HOST/PATH@main`).FindString(string(page))
+	edit := regexp.MustCompile(`go mod edit [^\n]*=HOST/PATH@main`).FindString(string(page))
 	if edit == "" {
 		if module := (shell{dir: root}).run(t, "go", "list", "-m"); strings.Contains(module, ".") {
 			t.Skip("SKIP: this module has an address, which needs no replacement")
@@ -110,14 +110,14 @@ func TestPublished(t *testing.T) {
 	t.Parallel()
 	const address = "github.com/example/vigil"
 	repo := repository(t)
-	repo.write(t, "README.md", "changed\n")
+	repo.write(t, "docs/install.md", "changed\n")
 	published := shell{filepath.Join(t.TempDir(), "new"), repo.env}
 	if out := repo.run(t, "go", "run", "./internal/renamemodule", address, published.dir); !strings.Contains(out, "as module "+address) {
 		t.Errorf("renamemodule prints %q", out)
 	}
 	published.commit(t)
-	if page, err := os.ReadFile(filepath.Join(published.dir, "README.md")); err != nil || !strings.Contains(string(page), "go get "+address+"@v0.1.0") {
-		t.Errorf("the published README is not the committed one, or does not tell the address: %v\n%s", err, page)
+	if page, err := os.ReadFile(filepath.Join(published.dir, "docs", "install.md")); err != nil || !strings.Contains(string(page), "go get "+address+"@v0") {
+		t.Errorf("the published page is not the committed one, or does not tell the address: %v\n%s", err, page)
 	}
 
 	app := served(t, published, address)

@@ -83,7 +83,7 @@ func checkArchive(t *testing.T, dist shell) {
 		there.one(t, "*/man/"+name+".1")
 		there.one(t, "*/completions/"+name+".ps1")
 	}
-	there.one(t, "*/docs/broker/install.md")
+	there.one(t, "*/docs/reference/broker.md")
 	there.one(t, "*/examples/compose.yaml")
 	empty := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), there.one(t, "*/vigil-lab"), "--json", "--outage", "3s")

@@ -15,7 +15,7 @@ import (
 
 const (
 	installPage = "docs/install.md"
-	brokerPage  = "docs/broker/install.md"
+	brokerPage  = "docs/reference/broker.md"
 )
 
 // commandsOf returns the shell blocks of a section of a page.

@@ -91,42 +91,38 @@ func (r *reader) killTheBroker() {
 	r.sub.await(output[1:]...)
 }
 
+// docs/operations.md suggests this experiment.
 func (r *reader) freezeTheSubscriber() {
 	r.sub.press(ctrlZ)
 	r.sub.awaitPrompt()
-	doctor := r.page.next("sh")[0]
-	finding := r.page.next("text")[0]
-	testenv.Eventually(r.t, finding, func() bool { return like(finding).MatchString(r.sub.run("sleep 1; " + doctor)) })
-	r.broker.await(r.page.next("text")...)
-	r.sub.press(r.page.next("sh")[0] + enter)
-	r.sub.await(r.page.next("text")...)
+	const finding = "CRITICAL  orders.new: vigil sub is stale: it has not answered a PING"
+	testenv.Eventually(r.t, finding, func() bool { return strings.Contains(r.sub.run("sleep 1; vigil doctor orders.new"), finding) })
+	r.broker.await(`level=WARN msg="closed a stale client: it answered no PING"`)
+	r.sub.press("fg" + enter)
+	r.sub.await("lost: nats://127.0.0.1:4222: server error: 'Stale Connection'", "resumed:")
 	r.pub.interrupt()
 	r.sub.interrupt()
 	r.broker.interrupt()
 }
 
-// nextOfBoth returns the tutorial's next block, which must also be the README's.
-func (r *reader) nextOfBoth(language string) []string {
-	r.t.Helper()
-	block := r.page.next(language)
-	if other := r.readme.next(language); !slices.Equal(other, block) {
-		r.t.Errorf("the README has %q, and the tutorial %q", other, block)
-	}
-	return block
-}
-
+// The tutorial has the README's commands, and links to its output.
 func (r *reader) crashWithoutFIN() {
-	r.start(r.nextOfBoth("sh"))
-	r.crashByHand(r.nextOfBoth("text"))
+	commands := r.page.next("sh")
+	if other := r.readme.next("sh"); !slices.Equal(other, commands) {
+		r.t.Errorf("the README has %q, and the tutorial %q", other, commands)
+	}
+	r.start(commands)
+	r.crashByHand(r.readme.next("text"))
 	r.pub.await("unconfirmed")
 	r.pub.interrupt()
 	r.sub.interrupt()
 }
 
+// docs/guarantees.md names these flags.
 func (r *reader) crashWithConfirmed() {
 	from := r.sub.position
-	r.start(r.page.next("sh"))
-	r.crashByHand(r.page.next("text"))
+	r.start([]string{`vigil sub "orders.>" --drop-repeats`, `vigil pub orders.new "order {n}" --every 1s --count 0 --confirmed`})
+	r.crashByHand([]string{"[orders.new] order 3", "lost:", "resumed:", "[orders.new] order 4"})
 	r.sub.await("[orders.new] order 5", "[orders.new] order 6")
 	r.checkOrders(from)
 	r.pub.interrupt()
@@ -135,8 +131,8 @@ func (r *reader) crashWithConfirmed() {
 
 func (r *reader) crashWithStream() {
 	from := r.sub.position
-	commands := r.nextOfBoth("sh")
-	output := r.nextOfBoth("text")
+	commands := r.page.next("sh")
+	output := r.page.next("text")
 	r.sub.run(commands[0])
 	r.start(commands[1:])
 	r.crashByHand(output[:3])

@@ -8,7 +8,7 @@ import (
 	"vigil/internal/client/merge"
 )
 
-// This file has the rules about messages. The quotations are from docs/detection.md.
+// This file has the rules about messages. The quotations state the guarantees of docs/cluster.md and docs/dev/FAILOVER.md.
 
 func (w *world) recordArrival(a arrival, side merge.Side) {
 	a.conn.hasMessages = true

@@ -114,7 +114,7 @@ func (d *diagnosis) adviseQueueGroups() {
 	d.add(Finding{Kind: kindQueue,
 		Text: "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages: the others still route to its members there",
 		Remedy: "tcp_retries2 on the hosts or the cluster's ping_interval can shorten that, at a price: short cuts or pauses then lose messages; " +
-			"see docs/production.md#queue-groups; the doctor cannot see these settings"})
+			"see docs/cluster.md#queue-groups; the doctor cannot see these settings"})
 }
 
 // noteUnseenServers lists what a user outside the system account cannot find out about the servers.

@@ -27,7 +27,7 @@ func TestRestart(t *testing.T) {
 
 func TestAdviceForQueueGroupsNamesPrice(t *testing.T) {
 	r := Diagnose("orders.new", "APP", snapshotOf(t, "second", "n1", "n2", "n3"), nil)
-	for _, want := range []string{"price", "docs/production.md#queue-groups"} {
+	for _, want := range []string{"price", "docs/cluster.md#queue-groups"} {
 		if !strings.Contains(r.Text(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, r.Text())
 		}
