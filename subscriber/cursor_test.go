@@ -198,8 +198,8 @@ func TestCursorWhenCreatedChanges(t *testing.T) {
 		if tc.stored > 0 && deliver(&c, tc.stored) == outOfSync {
 			config = c.consumerConfig(tc.now, nil)
 		}
-		if c.recreated != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
-			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, c.recreated, config)
+		if (c.lossErr != nil) != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
+			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, (c.lossErr != nil), config)
 		}
 	}
 }

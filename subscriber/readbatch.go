@@ -72,7 +72,7 @@ func (s *Subscription) queueRead() {
 	in.ranges, in.blocks = emptied(in.ranges), emptied(in.blocks)
 	if in.received >= s.opts.maxMessages {
 		s.endWith(nil, true)
-		if s.replay == nil { // the last message may have arrived before the client knew the maximum
+		if s.reader == nil { // the last message may have arrived before the client knew the maximum
 			_ = s.subscriber.client.Unsubscribe(s.sid, 0) // an error means that the client is closed
 		}
 	}

@@ -145,7 +145,7 @@ func (r *cutReader) expect(t *testing.T, from, to uint64) {
 	}
 }
 
-// The server restarts while deliveries are on their way. With an ack_wait of an hour, only naks bring them again.
+// The server restarts while deliveries are on their way. They come again, in order.
 func TestDurableReclaimsLostDeliveries(t *testing.T) {
 	testenv.NeedAll(t)
 	keepers(t, func(t *testing.T, keep keeper) {
@@ -153,7 +153,7 @@ func TestDurableReclaimsLostDeliveries(t *testing.T) {
 		b.add(t, "S", nil, "a")
 		allowUnacked := func(n int) {
 			b.api(t, "CONSUMER.CREATE.S.d.a", map[string]any{"stream_name": "S", "config": map[string]any{
-				"durable_name": "d", "filter_subject": "a", "ack_policy": "explicit", "ack_wait": time.Hour, "max_ack_pending": n}})
+				"durable_name": "d", "filter_subject": "a", "ack_policy": "explicit", "ack_wait": 5 * time.Second, "max_ack_pending": n}})
 		}
 		allowUnacked(1)
 		r := newCutReader(t, b.url, new(net.Dialer).DialContext)

@@ -19,11 +19,12 @@ func TestErrorFilter(t *testing.T) {
 		event, loop time.Duration
 	}{
 		{noSpace, false, 0, 0},
-		{noSpace, true, 0, reportErrorAfter},
+		{noSpace, true, reportAnswerAfter, reportErrorAfter},
 		{ErrNoStream, false, 0, 0},
-		{ErrNoStream, true, 0, reportErrorAfter},
+		{ErrNoStream, true, reportAnswerAfter, reportErrorAfter},
+		{jsclient.ErrNoJetStream, true, reportErrorAfter, reportErrorAfter},
 		{noLeader, false, 0, never},
-		{jsapi.ErrAway, true, 0, never},
+		{jsapi.ErrAway, true, reportErrorAfter, never},
 		{jsclient.ErrNoAnswer, true, electionTime, never},
 		{errNoConsumerAnswer, true, reportErrorAfter, reportErrorAfter},
 		{refusedPullError("billing", noResponders, true), true, reportErrorAfter, never},

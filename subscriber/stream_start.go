@@ -3,6 +3,7 @@ package subscriber
 //vigil:pure
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -11,8 +12,9 @@ import (
 
 // FromBeginning starts the subscription with the oldest message that the stream has.
 //
-// FromBeginning, FromSequence and FromTime exclude each other. With [Durable] they apply only the
-// first time: if the broker has a position under that name, the subscription continues there.
+// FromBeginning, FromSequence and FromTime exclude each other. With [Durable] and [Workers] they
+// apply only the first time: if the server has a position under that name, the subscription
+// continues there.
 func FromBeginning() ReplayOption { return startAt(startPosition{kind: atBeginning}) }
 
 // FromSequence starts the subscription with the message that has this sequence in the stream: see
@@ -52,4 +54,18 @@ func (p startPosition) check(s *jsapi.Stream) error {
 			ErrBadOption, p.seq, s.Config.Name, s.State.LastSeq)
 	}
 	return nil
+}
+
+// ofWorkers returns the start of a new consumer for Workers.
+func (p startPosition) ofWorkers(s *jsapi.Stream) jsapi.ConsumerConfig {
+	now := cmp.Or(s.Timestamp, p.time) // nats-server 2.9 does not send its time
+	switch {
+	case p.kind == atSequence:
+		return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverSeq, StartSeq: p.seq}
+	case p.kind == atTime && p.time.After(now):
+		return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverSeq, StartSeq: s.State.LastSeq + 1}
+	case p.kind == atTime && p.time.After(time.Unix(0, 0)):
+		return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverTime, StartTime: new(p.time.UTC())}
+	}
+	return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverAll}
 }

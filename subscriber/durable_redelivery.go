@@ -25,10 +25,11 @@ const (
 // the queue holds them until all have arrived, and sorts them.
 //
 // Some may never arrive: they have gone to other programs, or the stream has dropped them. So the
-// wait also ends with a message that is delivered for the first time, and after a stall.
+// wait also ends with a message that is delivered for the first time, and after a stall. Until the
+// first one arrives, the queue holds nothing, and a pull request is open.
 type redelivery struct {
 	state   redeliveryState
-	arrived int // how many messages had arrived at the last check
+	arrived int // how many messages the queue held at the last check
 	// dueAt is when all messages of a crashed program have passed their ack_wait. Each has its own
 	// deadline, so a pause before dueAt is no stall. It is zero if we send naks for the messages.
 	dueAt time.Time

@@ -1,0 +1,249 @@
+package subscriber_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+var dialTCP = new(net.Dialer).DialContext
+
+// The released messages are larger than half of the queue.
+func TestDurableContinuesAfterALossWithAFullQueue(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 100, 10_000)
+		var log passLog
+		r, _ := p.program(t, log.handler(func(m *subscriber.Msg) {
+			time.Sleep(100 * time.Millisecond)
+			if m.Sequence == 40 {
+				time.Sleep(10 * time.Second)
+			}
+		}), asDurable, subscriber.MaxPending(0, 200_000))
+		time.Sleep(6 * time.Second)
+		if r.Stats().Pending < 10 {
+			t.Fatalf("only %d messages were fetched in advance", r.Stats().Pending)
+		}
+		r.conn.Load().Close()
+		time.Sleep(20 * time.Second)
+		log.expect(t, 1, upTo(100)...)
+	})
+}
+
+// Another program keeps the other unacked messages, so only one of the awaited redeliveries arrives.
+func TestDurableWaitsForRedeliveriesOnlyBriefly(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.api(t, "STREAM.UPDATE.S", map[string]any{"name": "S", "storage": "memory", "subjects": []string{"a"}})
+		p.addDurable(t, "all")
+		p.fill(t, "a", 2, 1)
+		first, second := p.fetch(t), p.fetch(t)
+		first("-NAK")
+		var log passLog
+		p.program(t, log.handler(taking(t, 0)), asDurable)
+		for range 8 {
+			second("+WPI")
+			time.Sleep(time.Second)
+		}
+		log.expect(t, 1, 1)
+	})
+}
+
+func TestDurableRetryKeepsTheOrder(t *testing.T) {
+	keepers(t, func(t *testing.T, keep keeper) {
+		b := startStreaming(t, keep)
+		b.add(t, "S", nil, "a")
+		b.fill(t, "a", 3, 1)
+		sub := connectReplay(t, b.url, subscriber.Config{})
+		s := testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("a", asDurable, subscriber.Reuse()))
+		var got []string
+		for m, err := range s.Messages(within(t)) {
+			testenv.Must(t, err)
+			got = append(got, fmt.Sprint(m.Sequence, "/", m.Deliveries))
+			if m.Sequence == 2 && m.Deliveries < 3 {
+				testenv.Must(t, m.Retry(time.Millisecond))
+			}
+			if m.Sequence == 3 {
+				break
+			}
+		}
+		if want := []string{"1/1", "2/1", "2/2", "2/3", "3/1"}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		if n := b.api(t, "CONSUMER.INFO.S.d", nil)["delivered"].(map[string]any)["consumer_seq"]; n != 3.0 {
+			t.Errorf("the consumer has made %v deliveries", n)
+		}
+	})
+}
+
+func TestDurableEndsDuringTheDelayOfRetry(t *testing.T) {
+	for _, isDrain := range []bool{false, true} {
+		t.Run(fmt.Sprint("Drain ", isDrain), func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.fill(t, "a", 2, 1)
+				var log passLog
+				r, _ := p.program(t, log.handler(func(m *subscriber.Msg) { _ = m.Retry(time.Hour) }), asDurable)
+				time.Sleep(time.Minute)
+				began := time.Now()
+				if isDrain {
+					testenv.Must(t, r.Drain(t.Context()))
+				} else {
+					testenv.Must(t, r.Close())
+				}
+				p.program(t, log.handler(func(m *subscriber.Msg) {
+					if m.Deliveries != 1 || time.Since(began) > time.Second {
+						t.Errorf("%d deliveries, after %v", m.Deliveries, time.Since(began))
+					}
+				}), asDurable)
+				time.Sleep(time.Minute)
+				log.expect(t, 1, 1, 1, 2)
+			})
+		})
+	}
+}
+
+func TestDurableDrain(t *testing.T) {
+	const step = 100 * time.Millisecond
+	for _, c := range []struct {
+		name        string
+		successors  int
+		limit       time.Duration // of Drain
+		retryAt     uint64
+		least, most time.Duration // for which Drain runs
+	}{
+		{"alone", 0, time.Hour, 0, 0, 2 * step},
+		{"with successors", 2, time.Hour, 0, 60 * step, 70 * step},
+		{"until its context ends", 1, 10*step + step/4, 0, 10 * step, 13 * step},
+		{"until a Retry", 1, time.Hour, 40, 8 * step, 11 * step},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.fill(t, "a", 100, 1)
+				var log passLog
+				old, _ := p.program(t, log.handler(func(m *subscriber.Msg) {
+					time.Sleep(step)
+					if m.Sequence == c.retryAt {
+						_ = m.Retry(time.Hour)
+					}
+				}), asDurable)
+				time.Sleep(30 * step)
+				for range c.successors {
+					p.program(t, log.handler(taking(t, step)), asDurable)
+				}
+				time.Sleep(step / 2)
+				ctx, cancel := context.WithTimeout(t.Context(), c.limit)
+				defer cancel()
+				began := time.Now()
+				err := old.Drain(ctx)
+				if took := time.Since(began); took < c.least || took > c.most || (err != nil) != (ctx.Err() != nil) {
+					t.Errorf("Drain took %v: %v", took, err)
+				}
+				p.program(t, log.handler(taking(t, step)), subscriber.Replay(subscriber.Durable("d")))
+				time.Sleep(time.Minute)
+				got, most := log.get()
+				if c.least == 60*step || c.successors == 0 {
+					log.expect(t, 1, upTo(100)...)
+				}
+				slices.Sort(got)
+				if !slices.Equal(slices.Compact(got), upTo(100)) {
+					t.Errorf("%d at a time: %v", most, got)
+				}
+			})
+		})
+	}
+}
+
+// The loop has ended, so nothing could handle the prefetched messages.
+func TestDurableDrainWithoutALoop(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 100, 1)
+		r := newCutReader(t, p.url, p.dial)
+		s := testenv.MustGet[*subscriber.Subscription](t)(r.Subscribe("a", asDurable))
+		for m := range s.Messages(t.Context()) {
+			time.Sleep(100 * time.Millisecond)
+			if m.Sequence == 30 {
+				break
+			}
+		}
+		var log passLog
+		p.program(t, log.handler(taking(t, 0)), asDurable)
+		time.Sleep(time.Millisecond)
+		testenv.Must(t, r.Drain(within(t)))
+		time.Sleep(time.Second)
+		log.expect(t, 1, upTo(100)[29:]...)
+	})
+}
+
+func TestDurableRepeatsAfterAReset(t *testing.T) {
+	for _, to := range []int{1, 3} {
+		t.Run(fmt.Sprint(to), func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.fill(t, "a", 4, 1)
+				var log passLog
+				p.program(t, log.handler(taking(t, 0)), asDurable)
+				time.Sleep(time.Second)
+				p.api(t, "CONSUMER.RESET.S.d", map[string]int{"seq": to})
+				time.Sleep(10 * time.Second)
+				log.expect(t, 1, append(upTo(4), upTo(4)[to-1:]...)...)
+			})
+		})
+	}
+}
+
+// A reset puts the consumer where it is after a crash in which the stream has lost its end.
+func TestConsumerAheadOfItsStream(t *testing.T) {
+	t.Parallel()
+	natsserver.Need(t, "2.14", "the reset of a consumer")
+	s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: t.TempDir()})
+	b := &streaming{pub: connectPublisher(t, urlOf(s), publisher.Config{})}
+	b.add(t, "S", nil, "a")
+	b.fill(t, "a", 1, 1)
+	putAhead := func(ackWait time.Duration) {
+		b.addConsumer(t, map[string]any{"filter_subject": "a", "ack_wait": ackWait, "max_ack_pending": 1})
+		b.api(t, "CONSUMER.RESET.S.d", map[string]int{"seq": 7})
+	}
+	r := newCutReader(t, urlOf(s), dialTCP)
+	putAhead(time.Minute)
+	for name, option := range withAcks {
+		_, err := r.SubscribeFunc("a", func(*subscriber.Msg) {}, option)
+		if err == nil || !strings.Contains(err.Error(), "is at sequence 6, but stream S ends at 1") {
+			t.Errorf("%s with another program's consumer: %v", name, err)
+		}
+	}
+	putAhead(5 * time.Second)
+	r.read(t, subscriber.Durable("d"), subscriber.FromBeginning())
+	b.fill(t, "a", 6, 1)
+	r.expect(t, 2, 7)
+	if e := r.events.Next(t, subscriber.EventCaughtUp); e.Err == nil || e.NoneMissed {
+		t.Error(e)
+	}
+}
+
+func TestDurableWithoutThePermissionToUpdate(t *testing.T) {
+	t.Parallel()
+	deny := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.CONSUMER.CREATE.>"}}}
+	s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: t.TempDir(),
+		Users: []*server.User{{Username: "owner", Password: "x"}, {Username: "reader", Password: "x", Permissions: deny}}})
+	at := func(user string) string { return fmt.Sprintf("nats://%s:x@127.0.0.1:%d", user, portOf(s)) }
+	b := &streaming{pub: connectPublisher(t, at("owner"), publisher.Config{})}
+	b.add(t, "S", nil, "a")
+	b.fill(t, "a", 3, 1)
+	b.addConsumer(t, map[string]any{"filter_subject": "a", "ack_wait": 5 * time.Second, "max_ack_pending": 256})
+	r := newCutReader(t, at("reader"), dialTCP)
+	r.read(t, subscriber.Durable("d"))
+	r.expect(t, 1, 3)
+	if _, isRefused := errors.AsType[*subscriber.PermissionError](r.Flush(within(t))); isRefused {
+		t.Error("Flush returns the refusal of an update that is not needed")
+	}
+}
