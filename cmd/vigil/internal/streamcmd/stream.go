@@ -21,7 +21,12 @@ func Stream() *cobra.Command {
 		Long: `A stream stores the messages of some subjects. 'vigil pub --jetstream' waits until a
 message is stored, and 'vigil sub --durable' continues where it has stopped. The
 server needs JetStream. To change a stream, and for all other settings, use the
-nats tool.`,
+nats tool.
+
+The user must be allowed to publish to $JS.API.STREAM.>, and for info also to
+$JS.API.CONSUMER.LIST.NAME. With --json, each object has the type stream, consumer or
+removed, and a limit of 0 is none. If a list is incomplete, for example because a
+server is down, ls and info print the rest and exit with 1.`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			return cli.Usagef("missing subcommand; use add, ls, info or rm, such as 'vigil stream ls'")
