@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -39,5 +40,21 @@ func TestLabels(t *testing.T) {
 			t.Errorf("twice: %s", line)
 		}
 		seen[series] = true
+	}
+}
+
+// Only subscribers have the gauge for a failed replay.
+func TestReplayFailedGauge(t *testing.T) {
+	text := string(metrics([]connection.Report{
+		{Client: "subscriber", Name: "failed", ReplayErr: errors.New("stream not found")},
+		{Client: "subscriber", Name: "reads"},
+		{Client: "publisher"},
+	}))
+	const want = `# TYPE vigil_client_replay_failed gauge
+vigil_client_replay_failed{client="subscriber",name="failed"} 1
+vigil_client_replay_failed{client="subscriber",name="reads"} 0
+#`
+	if !strings.Contains(text, want) {
+		t.Errorf("want %s in:\n%s", want, text)
 	}
 }
