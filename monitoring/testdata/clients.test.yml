@@ -19,3 +19,17 @@ tests:
             exp_annotations:
               summary: The guard orders at app has lost a NATS server
               description: *text
+  - interval: 1m
+    input_series:
+      - {series: 'vigil_client_replay_failed{job="j",instance="app",client="subscriber",name="billing"}', values: 0 1 1 0}
+      - {series: 'vigil_client_replay_failed{job="j",instance="app",client="subscriber",name="brief"}', values: 0 1 0 0}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ReplayFailed, exp_alerts: []}
+      - eval_time: 2m
+        alertname: ReplayFailed
+        exp_alerts:
+          - exp_labels: {job: j, instance: app, client: subscriber, name: billing, severity: critical}
+            exp_annotations:
+              summary: The subscriber billing at app has not been able to read its stream for a minute
+              description: A subscription receives nothing. Read the reason in the program's /readyz. Check the stream, the subject, the consumer and the permissions.
+      - {eval_time: 3m, alertname: ReplayFailed, exp_alerts: []}
