@@ -28,14 +28,54 @@ func TestProgramsOfThePages(t *testing.T) {
 			}
 			t.Run(fmt.Sprint(page, "#", i), func(t *testing.T) {
 				t.Parallel()
-				if strings.Contains(block, "\nfunc Test") {
+				switch {
+				case page == workerPage:
+					checkWorker(t, block)
+				case page == "docs/testing.md":
+					checkTestOfTheWorker(t, block)
+				case strings.Contains(block, "\nfunc Test"):
 					runGo(t, "test", "-vet=off", "-ldflags=-s -w", save(t, "orders_test.go", block))
-				} else {
+				default:
 					checkProgram(t, block)
 				}
 			})
 		}
 	}
+}
+
+// workerPage begins with a worker, and has no other complete file.
+const workerPage = "docs/go.md"
+
+// checkWorker runs the worker. It must print a job that was stored before its start.
+func checkWorker(t *testing.T, text string) {
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	store(t, b, "JOBS", "jobs", "hello")
+	binary := buildProgram(t, text, b.URL())
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	program := exec.CommandContext(ctx, binary)
+	stdout, err := program.StdoutPipe()
+	testenv.Must(t, err)
+	testenv.Must(t, program.Start())
+	defer func() { _, _ = program.Process.Kill(), program.Wait() }()
+	if line, err := bufio.NewReader(stdout).ReadString('\n'); line != "hello\n" {
+		t.Errorf("the worker prints %q, %v", line, err)
+	}
+}
+
+func checkTestOfTheWorker(t *testing.T, test string) {
+	worker := save(t, "main.go", blocks(readFile(t, workerPage), "go")[0])
+	testFile := filepath.Join(filepath.Dir(worker), "main_test.go")
+	testenv.Must(t, os.WriteFile(testFile, []byte(test), 0o644))
+	runGo(t, "test", "-ldflags=-s -w", worker, testFile)
+}
+
+// buildProgram builds a program that connects to url, and returns its path.
+func buildProgram(t *testing.T, text, url string) string {
+	source := save(t, "main.go", strings.ReplaceAll(text, "nats://127.0.0.1:4222", url))
+	binary := filepath.Join(filepath.Dir(source), "program.exe")
+	runGo(t, "build", "-ldflags=-s -w", "-o", binary, source)
+	return binary
 }
 
 // The examples that docs/go.md links to as complete programs run as such. They have no output to compare, so
@@ -55,9 +95,7 @@ func TestProgramsOfTheExamples(t *testing.T) {
 // one must exit without an error. A program that imports package publisher must publish the order.
 func checkProgram(t *testing.T, text string) {
 	b := brokertest.Start(t)
-	source := save(t, "main.go", strings.ReplaceAll(text, "nats://127.0.0.1:4222", b.URL()))
-	binary := filepath.Join(filepath.Dir(source), "orders.exe")
-	runGo(t, "build", "-ldflags=-s -w", "-o", binary, source)
+	binary := buildProgram(t, text, b.URL())
 
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
