@@ -16,6 +16,8 @@ func streamDetail(s *stream) service.StreamDetail {
 func consumerDetail(c *streamConsumer, stream *service.StreamDetail) service.ConsumerInfo {
 	info := c.infoWithoutConfig()
 	info.Cluster = stream.Cluster
+	info.Delivery = service.DeliverySettings{Subject: c.Config.DeliverSubject, MaxAckPending: c.Config.MaxAckPending,
+		AckWait: c.Config.AckWait, PriorityPolicy: c.Config.PriorityPolicy}
 	return info
 }
 

@@ -11,7 +11,8 @@ type StreamState struct {
 	Account  string `json:"account"`
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
-	// Consumers are those with the most pending messages, up to maxConsumers. MoreConsumers is the number of the others.
+	// Consumers are the stuck ones, then those with the most pending messages, up to maxConsumers.
+	// MoreConsumers is the number of the others.
 	Consumers     []ConsumerState `json:"consumers"`
 	MoreConsumers int             `json:"more_consumers,omitempty"`
 }
@@ -21,6 +22,8 @@ type ConsumerState struct {
 	Name    string `json:"name"`
 	Pending uint64 `json:"pending"` // messages that were not delivered yet
 	Unacked int    `json:"unacked"` // messages that were delivered and not acknowledged
+	// Why is set if the consumer is stuck, which means that the doctor warns of it. An example is "is paused for another 5 s".
+	Why string `json:"why,omitempty"`
 }
 
 const (
@@ -28,48 +31,78 @@ const (
 	maxConsumers = 10
 )
 
-// streamStates returns the streams of all servers: first those with the most pending messages, up to maxStreams.
-func (s *Snapshot) streamStates() []StreamState {
-	states := []StreamState{}
-	known := make(map[[2]string]bool) // in a cluster, several servers have the same stream
-	for _, server := range s.Servers {
-		for i := range server.Streams {
-			stream := &server.Streams[i]
-			key := [2]string{stream.Account, stream.name()}
-			if !known[key] {
-				known[key] = true
-				states = append(states, stream.toState())
+// streamStates returns the streams of all servers, up to maxStreams, and the number of stuck consumers in all streams.
+// Streams with a stuck consumer come first, then those with the most pending messages. previous may be nil.
+func (s *Snapshot) streamStates(previous *Snapshot) (states []StreamState, stuckConsumers int) {
+	replicas, streams := s.replicas()
+	var previousReplicas map[streamKey][]replica
+	if previous != nil {
+		previousReplicas, _ = previous.replicas()
+	}
+	states = []StreamState{}
+	for _, stream := range streams {
+		consumers := consumerStates(consumersOf(replicas[stream.key()]), consumersOf(previousReplicas[stream.key()]))
+		for _, c := range consumers {
+			if c.Why != "" {
+				stuckConsumers++
 			}
 		}
+		states = append(states, stream.toState(consumers))
 	}
 	slices.SortStableFunc(states, func(a, b StreamState) int {
-		return cmp.Or(cmp.Compare(b.pending(), a.pending()), cmp.Compare(a.Account, b.Account), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(compareConsumers(a.worst(), b.worst()), cmp.Compare(a.Account, b.Account), cmp.Compare(a.Name, b.Name))
 	})
-	return states[:min(len(states), maxStreams)]
+	return states[:min(len(states), maxStreams)], stuckConsumers
+}
+
+// consumerStates returns the consumers of a stream, the worst first. previous has those of the previous snapshot.
+func consumerStates(current, previous map[string]reportedConsumer) []ConsumerState {
+	states := make([]ConsumerState, 0, len(current))
+	for name, c := range current {
+		states = append(states, ConsumerState{Name: printableUpTo(name, maxLabel), Pending: c.Pending, Unacked: c.Unacked, Why: c.whyStuck(previous[name].Consumer)})
+	}
+	slices.SortFunc(states, func(a, b ConsumerState) int {
+		return cmp.Or(compareConsumers(a, b), cmp.Compare(b.Unacked, a.Unacked), cmp.Compare(a.Name, b.Name))
+	})
+	return states
+}
+
+// whyStuck returns the text of the doctor's warning about the consumer, or "" without a warning.
+func (c reportedConsumer) whyStuck(previous *Consumer) string {
+	if c.standing() == follower { // only the leader knows the requests and the pending messages
+		return ""
+	}
+	f := c.finding("", previous) // only the remedy has the names
+	if f.Level < Warning {
+		return ""
+	}
+	return f.Text
+}
+
+// compareConsumers puts stuck consumers first, and then those with more pending messages.
+func compareConsumers(a, b ConsumerState) int {
+	switch {
+	case a.Why != "" && b.Why == "":
+		return -1
+	case a.Why == "" && b.Why != "":
+		return 1
+	}
+	return cmp.Compare(b.Pending, a.Pending)
 }
 
 // name returns the stream's name. The monitoring has it in Name, the JetStream API in Config.Name.
 func (s *Stream) name() string { return cmp.Or(s.Name, s.Config.Name) }
 
-func (s *Stream) toState() StreamState {
-	state := StreamState{Name: printableUpTo(s.name(), maxLabel), Account: printableUpTo(cmp.Or(s.Account, globalAccount), maxLabel),
-		Messages: s.State.Messages, Bytes: s.State.Bytes, Consumers: []ConsumerState{}}
-	for _, c := range s.Consumers {
-		state.Consumers = append(state.Consumers, ConsumerState{printableUpTo(c.Name, maxLabel), c.Pending, c.Unacked})
-	}
-	slices.SortStableFunc(state.Consumers, func(a, b ConsumerState) int {
-		return cmp.Or(cmp.Compare(b.Pending, a.Pending), cmp.Compare(b.Unacked, a.Unacked), cmp.Compare(a.Name, b.Name))
-	})
-	shown := min(len(state.Consumers), maxConsumers)
-	state.MoreConsumers = len(state.Consumers) - shown
-	state.Consumers = state.Consumers[:shown]
-	return state
+func (s *Stream) toState(consumers []ConsumerState) StreamState {
+	shown := min(len(consumers), maxConsumers)
+	return StreamState{Name: printableUpTo(s.name(), maxLabel), Account: printableUpTo(cmp.Or(s.Account, globalAccount), maxLabel),
+		Messages: s.State.Messages, Bytes: s.State.Bytes, Consumers: consumers[:shown], MoreConsumers: len(consumers) - shown}
 }
 
-// pending returns the largest backlog of a consumer.
-func (s *StreamState) pending() uint64 {
+// worst returns the first consumer, or the zero value if the stream has none.
+func (s *StreamState) worst() ConsumerState {
 	if len(s.Consumers) == 0 {
-		return 0
+		return ConsumerState{}
 	}
-	return s.Consumers[0].Pending
+	return s.Consumers[0]
 }

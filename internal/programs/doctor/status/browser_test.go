@@ -20,6 +20,7 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
 
@@ -190,4 +191,55 @@ func TestFactsInBrowser(t *testing.T) {
 	tab := testenv.OpenTab(t, "http://"+b.MonitorAddr().String(), 1280, 900)
 	tab.Await(`/since the start: 1\. Free disk space for streams: [\d.]+ [MG]iB\. The certificate expires in \d/.test(document.querySelector("#facts")?.innerText)`)
 	picture(t, tab, "facts")
+}
+
+// The broker's page warns of each kind of stuck consumer, and not of one that waits for an ack in time.
+func TestStuckConsumersInBrowser(t *testing.T) {
+	testenv.NeedAll(t)
+	b := testenv.MustGet[*broker.Broker](t)(broker.Start(broker.Config{
+		Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: t.TempDir()})},
+	}))
+	defer func() { _ = b.Shutdown(t.Context()) }()
+	nc := testenv.MustGet[*nats.Conn](t)(natsclient.Connect(b.URL()))
+	defer nc.Close()
+	request := func(subject, body string) {
+		t.Helper()
+		reply := testenv.MustGet[*nats.Msg](t)(nc.Request(subject, []byte(body), testenv.Patience))
+		if strings.Contains(string(reply.Data), `"error"`) {
+			t.Fatalf("%s: %s", subject, reply.Data)
+		}
+	}
+	addConsumer := func(name, settings string) {
+		t.Helper()
+		request("$JS.API.CONSUMER.CREATE.ORDERS."+name, fmt.Sprintf(`{"stream_name":"ORDERS","config":{"durable_name":%q,"ack_policy":"explicit",%s}}`, name, settings))
+	}
+	const longAckWait = `"ack_wait":3600000000000`
+	request("$JS.API.STREAM.CREATE.ORDERS", `{"name":"ORDERS"}`)
+	for range 3 {
+		request("ORDERS", "order")
+	}
+	addConsumer("busy", longAckWait)
+	request("$JS.API.CONSUMER.MSG.NEXT.ORDERS.busy", "")
+	tab := testenv.OpenTab(t, "http://"+b.MonitorAddr().String(), 1280, 900)
+	tab.Await(`document.querySelector("h1")?.textContent === "1 client, no problem found"`)
+
+	addConsumer("abandoned", longAckWait)
+	addConsumer("pushed", `"deliver_subject":"nowhere"`)
+	addConsumer("paused", `"pause_until":"2100-01-01T00:00:00Z"`)
+	addConsumer("full", longAckWait+`,"max_ack_pending":1`)
+	request("$JS.API.CONSUMER.MSG.NEXT.ORDERS.full", "")
+	tab.Await(`document.querySelector("h1.warning")?.textContent === "1 client: 4 stuck consumers"`)
+	for _, want := range []string{
+		"abandoned has 3 messages to deliver, but no program requests them",
+		"pushed has 3 messages to deliver, but its delivery subject has no subscriber",
+		"paused is paused for another",
+		"full delivers nothing until its reader acknowledges a message",
+		"busy: 2, and 1 not acknowledged",
+	} {
+		tab.Await(fmt.Sprintf(`document.querySelector("#streamRows").innerText.includes(%q)`, want))
+	}
+	picture(t, tab, "consumers")
+	tab.Resize(360, 900)
+	tab.Await(`document.documentElement.scrollWidth <= 360`)
+	picture(t, tab, "consumers-phone")
 }
