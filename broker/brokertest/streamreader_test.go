@@ -169,6 +169,7 @@ func TestStreamReadersSurviveACrash(t *testing.T) {
 	for name, options := range map[string][]subscriber.ReplayOption{
 		"Replay":  nil,
 		"Durable": {subscriber.Durable("billing")},
+		"Workers": {subscriber.Workers("billing")},
 		"domain":  {subscriber.Durable("billing"), subscriber.InDomain("hub")},
 	} {
 		t.Run(name, func(t *testing.T) {
