@@ -1,0 +1,158 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/brokertest"
+	"vigil/publisher"
+)
+
+// timeout limits each wait. It is long, because the machine may be busy.
+const timeout = time.Minute
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// store stores jobs, and creates their stream if it is missing.
+func store(t *testing.T, b *brokertest.Broker, jobs ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{})
+	must(t, err)
+	defer pub.Close()
+	_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: "JOBS", Subjects: []string{"jobs.>"}})
+	must(t, err)
+	for _, job := range jobs {
+		_, err = pub.Store(ctx, "jobs.new", []byte(job))
+		must(t, err)
+	}
+}
+
+// attempt is a call of the work function. The call returns the error that the test sends to result.
+type attempt struct {
+	job    string
+	result chan<- error
+}
+
+// worker is the program under test. The test decides how each of its attempts ends.
+type worker struct {
+	attempts chan attempt
+	stop     func() // does what SIGTERM does, and waits for the end
+}
+
+func startWorker(t *testing.T, b *brokertest.Broker) worker {
+	ctx, cancel := context.WithCancel(context.Background())
+	attempts := make(chan attempt, 100)
+	work := func(ctx context.Context, job string) error {
+		result := make(chan error, 1)
+		attempts <- attempt{job, result}
+		select {
+		case err := <-result:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	ended := make(chan error)
+	go func() { ended <- run(ctx, b.URL(), work, 10*time.Millisecond) }()
+	stop := sync.OnceFunc(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Errorf("the worker ended with: %v", err)
+		}
+	})
+	t.Cleanup(stop)
+	return worker{attempts, stop}
+}
+
+// await waits for the next attempt, which must be for job.
+func (w worker) await(t *testing.T, job string) attempt {
+	t.Helper()
+	select {
+	case a := <-w.attempts:
+		if a.job != job {
+			t.Fatalf("the worker began %q, want %q", a.job, job)
+		}
+		return a
+	case <-time.After(timeout):
+		t.Fatalf("the worker has not begun %q", job)
+		return attempt{}
+	}
+}
+
+// awaitAllAcked waits until the broker has no job left for the workers.
+func awaitAllAcked(t *testing.T, b *brokertest.Broker) {
+	t.Helper()
+	nc, err := nats.Connect(b.URL(), nats.Timeout(timeout))
+	must(t, err)
+	defer nc.Close()
+	js, err := nc.JetStream(nats.MaxWait(timeout))
+	must(t, err)
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) { // an ack causes no event
+		info, err := js.ConsumerInfo("JOBS", "worker")
+		must(t, err)
+		if info.NumAckPending == 0 && info.NumPending == 0 {
+			return
+		}
+	}
+	t.Fatal("a job was not acked")
+}
+
+var errJob = errors.New("the job has failed")
+
+func TestWorkerRetriesAndGivesUp(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	store(t, b, "bad")
+	w := startWorker(t, b)
+	for range maxDeliveries {
+		w.await(t, "bad").result <- errJob
+	}
+	awaitAllAcked(t, b)
+}
+
+func TestStoppedWorkerLeavesItsJobToTheNext(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	store(t, b, "long")
+	first := startWorker(t, b)
+	for range maxDeliveries - 1 {
+		first.await(t, "long").result <- errJob
+	}
+	first.await(t, "long") // even the last delivery must not be given up
+	first.stop()
+
+	startWorker(t, b).await(t, "long").result <- nil
+	awaitAllAcked(t, b)
+}
+
+func TestWorkerSurvivesACrash(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	store(t, b)
+	w := startWorker(t, b)
+	b.AwaitSubscribers(t, "jobs.>", 1)
+	store(t, b, "before")
+	running := w.await(t, "before")
+
+	b.Crash(t)      // the broker vanishes without a FIN
+	b.AwaitStale(t) // the worker must notice by itself
+	b.Restart(t)
+	b.AwaitReconnect(t)
+
+	store(t, b, "after")
+	w.await(t, "after").result <- nil
+	running.result <- nil
+	awaitAllAcked(t, b)
+}
