@@ -247,3 +247,84 @@ func TestDurableWithoutThePermissionToUpdate(t *testing.T) {
 		t.Error("Flush returns the refusal of an update that is not needed")
 	}
 }
+
+func TestDurableDrainWithLateSuccessors(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 60, 1)
+		var log passLog
+		old, _ := p.program(t, log.handler(func(m *subscriber.Msg) {
+			time.Sleep(100 * time.Millisecond)
+			if m.Sequence == 30 {
+				time.Sleep(time.Minute)
+			}
+		}), asDurable)
+		time.Sleep(10 * time.Second)
+		drained := make(chan error)
+		go func() { drained <- old.Drain(t.Context()) }()
+		time.Sleep(10 * time.Second)
+		for range 2 {
+			p.program(t, log.handler(taking(t, time.Second)), asDurable)
+		}
+		testenv.Must(t, <-drained)
+		time.Sleep(time.Minute)
+		log.expect(t, 1, upTo(60)...)
+	})
+}
+
+func TestDurableSeesThatItsConsumerWasChanged(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		config := map[string]any{"filter_subject": "a", "ack_wait": 5 * time.Second, "max_ack_pending": 1}
+		p.addConsumer(t, config)
+		p.program(t, taking(t, 100*time.Millisecond), asDurable)
+		config["max_deliver"] = 1
+		p.addConsumer(t, config)
+		p.fill(t, "a", 100, 1)
+		time.Sleep(time.Minute)
+		n := p.api(t, "CONSUMER.INFO.S.d", nil)["config"].(map[string]any)["max_ack_pending"]
+		if n != 1.0 || !p.isAllAcked(t) {
+			t.Errorf("max_ack_pending is %v, or messages are left", n)
+		}
+	})
+}
+
+func TestOperatorReplacesAForeignConsumer(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 2, 1)
+		config := map[string]any{"filter_subject": "a", "max_ack_pending": 1}
+		p.addConsumer(t, config)
+		var log passLog
+		r, _ := p.program(t, log.handler(taking(t, 0)), asDurable)
+		time.Sleep(time.Second)
+		p.api(t, "CONSUMER.DELETE.S.d", nil)
+		if e := r.events.Next(t, subscriber.EventReplayFailed); !strings.Contains(e.String(), "was deleted") {
+			t.Error(e)
+		}
+		p.addConsumer(t, config)
+		time.Sleep(10 * time.Second)
+		log.expect(t, 1, 1, 2, 1, 2)
+	})
+}
+
+func TestForeignConsumerGetsARequestOnlyWhileTheLoopWaits(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.delay = 50 * time.Millisecond
+		p.fill(t, "a", 2, 1)
+		p.addConsumer(t, map[string]any{"filter_subject": "a", "max_ack_pending": 1})
+		r := newCutReader(t, p.url, p.dial)
+		s := testenv.MustGet[*subscriber.Subscription](t)(r.Subscribe("a", asDurable))
+		time.Sleep(time.Minute)
+		if n := p.api(t, "CONSUMER.INFO.S.d", nil)["num_pending"]; n != 2.0 {
+			t.Fatalf("without a loop, %v messages are left", n)
+		}
+		// Drain begins while the first message is on its way.
+		time.AfterFunc(time.Millisecond, func() { _ = s.Drain(t.Context()) })
+		var got []uint64
+		for m, err := range s.Messages(within(t)) {
+			testenv.Must(t, err)
+			got = append(got, m.Sequence)
+		}
+		if len(got) == 0 {
+			t.Error("Drain has returned the message, which costs a delivery")
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -22,6 +23,8 @@ type cutReader struct {
 	door   *door
 	conn   atomic.Pointer[cutConn]
 	got    chan uint64 // the sequences
+
+	isRefused atomic.Bool // its dials fail, as if the server were down
 }
 
 // cutConn holds back received data while its door is shut.
@@ -56,6 +59,9 @@ func newCutReader(t *testing.T, url string, dial func(context.Context, string, s
 	r := &cutReader{door: newDoor(), got: make(chan uint64, 1000)}
 	cfg := subscriber.Config{OnEvent: r.events.Add}
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if r.isRefused.Load() {
+			return nil, syscall.ECONNREFUSED
+		}
 		if old := r.conn.Load(); old != nil && old.closed.Err() == nil {
 			return nil, net.ErrClosed // so a stale connection is used again
 		}

@@ -19,7 +19,8 @@ var (
 //
 // With [Workers], any worker may get the job, and other jobs continue meanwhile. If the connection
 // is lost just then, the job returns after the consumer's ack_wait. A consumer with max_deliver
-// gives the job up at that limit.
+// gives the job up at that limit. A job that waits counts for the consumer's max_ack_pending, which
+// is 1,000 by default. At that limit, no new job begins, so raise it if more jobs may wait.
 //
 // With [Durable], the subscription keeps the message, and later ones wait. Drain and Close do not
 // wait for the delay, and leave the message for the next run.

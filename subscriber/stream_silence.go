@@ -66,6 +66,9 @@ type consumerWatch struct {
 }
 
 func (w *consumerWatch) check() {
+	if w.isResting() { // no answer can show that the reader works again, and none is needed
+		w.reader.clearFailure()
+	}
 	wasActive := w.takeActive()
 	if wasActive {
 		w.timeout.stop()
@@ -83,6 +86,13 @@ func (w *consumerWatch) isSilent() bool {
 	return !wasActive
 }
 
+// isResting reports whether the reader has a consumer, but no request: the program is busy.
+func (w *consumerWatch) isResting() bool {
+	w.reader.mu.Lock()
+	defer w.reader.mu.Unlock()
+	return *w.awaited == 0 && !w.reader.health.hasEnded
+}
+
 // takeActive reports whether data from the consumer has arrived since the last call, or none is
 // expected.
 func (w *consumerWatch) takeActive() bool {
@@ -91,8 +101,5 @@ func (w *consumerWatch) takeActive() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wasActive := r.health.takeActive()
-	if *w.awaited == 0 && !r.health.hasEnded {
-		r.failure = nil // the program is busy, so no answer can show that the reader works
-	}
 	return wasActive || *w.awaited == 0 || isEnding
 }

@@ -3,25 +3,39 @@ package subscriber
 //vigil:pure
 
 import (
+	"slices"
 	"time"
 
 	"vigil/internal/jsapi"
 )
 
-// repeatedAcks is the least number of acks that are sent again after a lost connection.
-const repeatedAcks = 256
+const (
+	// repeatedAcks is the least number of acks that are sent again after a lost connection.
+	repeatedAcks = 256
+	// ackStoreTime is how long a server may need to store an ack. Older acks are not repeated: an
+	// operator may have reset the consumer since then, and they would finish the repeated jobs.
+	ackStoreTime = 2 * time.Second
+)
 
 // jobs has the jobs of a subscription with Workers. It has no position: the consumer knows which
 // jobs are open.
 type jobs struct {
 	open  map[storedID]string // the ack subjects of the jobs that were received and not finished
-	acked []unackedMsg        // the latest finished jobs; the server may not have stored their acks
+	acked []sentAck           // the latest ones; the server may not have stored them
 
-	streamCreated time.Time // identifies the stream of these jobs
+	consumerCreated time.Time // identifies the consumer of these jobs
+}
+
+type sentAck struct {
+	unackedMsg
+	at time.Time
 }
 
 // add records a delivery. It returns false if a handler has that job already, after an outage.
 func (j *jobs) add(id storedID, ackSubject string) (isNew bool) {
+	if i := slices.IndexFunc(j.acked, func(a sentAck) bool { return a.storedID == id }); i >= 0 {
+		j.acked[i] = sentAck{} // this time, the handler may call Retry
+	}
 	_, isOpen := j.open[id]
 	j.open[id] = ackSubject
 	return !isOpen
@@ -36,20 +50,19 @@ func (j *jobs) finish(id storedID) (ackSubject string) {
 }
 
 // recordAck keeps an ack, to repeat it.
-func (j *jobs) recordAck(id storedID, ackSubject string) {
+func (j *jobs) recordAck(id storedID, ackSubject string, now time.Time) {
 	if len(j.acked) >= 2*repeatedAcks {
 		j.acked = append(j.acked[:0], j.acked[repeatedAcks:]...)
 	}
-	j.acked = append(j.acked, unackedMsg{storedID: id, ackSubject: ackSubject})
+	j.acked = append(j.acked, sentAck{unackedMsg{storedID: id, ackSubject: ackSubject}, now})
 }
 
-// consumerStarted returns the ack subjects of the acks to repeat. An ack has only a sequence, so it
-// must not reach a consumer that may have given that sequence to another job.
-func (j *jobs) consumerStarted(stream *jsapi.Stream, consumer *jsapi.Consumer) []string {
-	if !stream.Created.Equal(j.streamCreated) {
-		j.acked = nil
-	}
-	j.streamCreated = stream.Created
+// consumerStarted returns the ack subjects of the acks to repeat. worked is the last time at which
+// the previous start was known to work. An ack has only a sequence, so it must not reach a consumer
+// that may have given that sequence to another job.
+func (j *jobs) consumerStarted(
+	stream *jsapi.Stream, consumer *jsapi.Consumer, worked time.Time,
+) []string {
 	for id := range j.open {
 		isFromOlderStream := stream.State.Messages > 0 && id.seq >= stream.State.FirstSeq &&
 			id.stored < stream.State.FirstTime.UnixNano()
@@ -57,7 +70,17 @@ func (j *jobs) consumerStarted(stream *jsapi.Stream, consumer *jsapi.Consumer) [
 			j.open[id] = ""
 		}
 	}
-	return openAckSubjects(j.acked, consumer)
+	if !consumer.Created.Equal(j.consumerCreated) {
+		j.acked = nil
+	}
+	j.consumerCreated = consumer.Created
+	var recent []unackedMsg
+	for _, ack := range j.acked {
+		if worked.Sub(ack.at) < ackStoreTime {
+			recent = append(recent, ack.unackedMsg)
+		}
+	}
+	return openAckSubjects(recent, consumer)
 }
 
 // consumerDeleted makes all ack subjects invalid.

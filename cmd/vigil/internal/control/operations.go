@@ -86,7 +86,7 @@ var operations = []operation{
 			found, err := p.AwaitConnect(ctx, r.Client)
 			return connectResult{found.Client, found.ClientID}, err
 		}),
-	waitOperation("/v1/await/subscribers", "Waits until at least count subscriptions receive all messages to subject, which may have wildcards.", []string{"subject", "count", "client"}, []string{"subject"}, emptyResult{},
+	waitOperation("/v1/await/subscribers", "Waits until at least count subscriptions receive all messages to subject, which may have wildcards. A connection that reads them from a stream counts as one.", []string{"subject", "count", "client"}, []string{"subject"}, emptyResult{},
 		func(ctx context.Context, p *faultproxy.Proxy, r *request) (any, error) {
 			return emptyResult{}, p.AwaitSubscribers(ctx, r.Subject, max(1, r.Count), r.Client)
 		}),
