@@ -103,6 +103,33 @@ func TestSubStartsInAStream(t *testing.T) {
 	})
 }
 
+// The consumer is deleted with its stream, so the next run looks like the first one.
+func TestSubReportsANewConsumer(t *testing.T) {
+	withOrders(t, func(t *testing.T, url string, js jetstream.JetStream) {
+		sub := func(flags ...string) (printed string) {
+			stdout, stderr := run(t, 0, append([]string{"sub", url, "orders.>", "--wait=50ms"}, flags...)...)
+			return stdout + stderr
+		}
+		run(t, 0, "pub", url, "orders.1", "x", "-J", "--count=5")
+		const note = "created the consumer d of stream ORDERS; it starts at sequence "
+		if got := sub("--durable=d", "--all"); !strings.Contains(got, note+"1\n") {
+			t.Errorf("the first run printed %q", got)
+		}
+		if got := sub("--durable=d") + sub("--new"); strings.Contains(got, "created") {
+			t.Errorf("runs that create no durable consumer printed %q", got)
+		}
+
+		createStream(t, js, jetstream.StreamConfig{Name: "unused"}) // or nats-server removes the account's directory
+		testenv.Must(t, js.DeleteStream(t.Context(), "ORDERS"))
+		createStream(t, js, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
+		run(t, 0, "pub", url, "orders.1", "x", "-J", "--count=3")
+		got := sub("--durable=d", "--json")
+		if !strings.Contains(got, `"type":"note"`) || !strings.Contains(got, note+`4"`) {
+			t.Errorf("the run at the new stream printed %q", got)
+		}
+	})
+}
+
 func TestPubAndSubNameTheRemedy(t *testing.T) {
 	withOrders(t, func(t *testing.T, url string, js jetstream.JetStream) {
 		for _, subject := range []string{"plain", "some.2"} {
