@@ -58,6 +58,11 @@ func (tx *sender) Barrier(ctx context.Context) error {
 func (tx *sender) AwaitWritten(ctx context.Context) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
+	tx.awaitWritten(ctx)
+}
+
+// awaitWritten is AwaitWritten for a caller that holds mu. It releases mu meanwhile.
+func (tx *sender) awaitWritten(ctx context.Context) {
 	tx.sendInTime(ctx)
 	tx.writtenCalls++
 	defer func() { tx.writtenCalls-- }()

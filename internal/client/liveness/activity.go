@@ -154,6 +154,9 @@ func (s *Socket) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// SmallWrite is the size of a write for which SendSpace can answer. It fits into one TCP segment, also with TLS.
+const SmallWrite = 400
+
 // maxBlindWrite limits one write if the kernel has no data about the connection. A completed write is then the only sign
 // of progress, and a large message would take longer than the heartbeat's bound on a narrow link.
 const maxBlindWrite = 32 << 10
