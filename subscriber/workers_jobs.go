@@ -23,6 +23,7 @@ type jobs struct {
 	open  map[storedID]string // the ack subjects of the jobs that were received and not finished
 	acked []sentAck           // the latest ones; the server may not have stored them
 
+	maxAckedSeq     uint64    // no ack in acked has a higher sequence
 	consumerCreated time.Time // identifies the consumer of these jobs
 }
 
@@ -33,12 +34,18 @@ type sentAck struct {
 
 // add records a delivery. It returns false if a handler has that job already, after an outage.
 func (j *jobs) add(id storedID, ackSubject string) (isNew bool) {
-	if i := slices.IndexFunc(j.acked, func(a sentAck) bool { return a.storedID == id }); i >= 0 {
-		j.acked[i] = sentAck{} // this time, the handler may call Retry
+	if id.seq <= j.maxAckedSeq { // a new job needs no search
+		j.forgetAck(id) // this time, the handler may call Retry
 	}
 	_, isOpen := j.open[id]
 	j.open[id] = ackSubject
 	return !isOpen
+}
+
+func (j *jobs) forgetAck(id storedID) {
+	if i := slices.IndexFunc(j.acked, func(a sentAck) bool { return a.storedID == id }); i >= 0 {
+		j.acked[i] = sentAck{}
+	}
 }
 
 // finish removes a job, and returns its ack subject. That is empty if the consumer does not know
@@ -54,6 +61,7 @@ func (j *jobs) recordAck(id storedID, ackSubject string, now time.Time) {
 	if len(j.acked) >= 2*repeatedAcks {
 		j.acked = append(j.acked[:0], j.acked[repeatedAcks:]...)
 	}
+	j.maxAckedSeq = max(j.maxAckedSeq, id.seq)
 	j.acked = append(j.acked, sentAck{unackedMsg{storedID: id, ackSubject: ackSubject}, now})
 }
 
