@@ -32,7 +32,7 @@ func (i *streamIdentity) update(s *jsapi.Stream, continuesPosition bool) {
 }
 
 // differsFrom reports whether s is another stream. The other arguments are the cursor's position.
-func (i *streamIdentity) differsFrom(s *jsapi.Stream, lastStored int64, checkedSeq uint64) bool {
+func (i *streamIdentity) differsFrom(s *jsapi.Stream, lastStored int64, position uint64) bool {
 	switch {
 	case i.mayBeNew && i.lastDiffers:
 		return true
@@ -43,5 +43,5 @@ func (i *streamIdentity) differsFrom(s *jsapi.Stream, lastStored int64, checkedS
 	hasMessage := s.State.Messages > 0 && !first.IsZero()
 	isFirstOld := !first.After(i.lastTime) || first.UnixNano() <= lastStored
 	hasOldMessage := hasMessage && isFirstOld
-	return !hasOldMessage || s.State.LastSeq < checkedSeq
+	return !hasOldMessage || s.State.LastSeq < position
 }

@@ -32,7 +32,7 @@ func (s *simulated) drop(n int) {
 
 func (s *simulated) info() *jsapi.Stream {
 	return &jsapi.Stream{Created: s.created, Timestamp: time.Unix(0, s.clock),
-		State: jsapi.StreamState{FirstSeq: s.first, LastSeq: s.last()}}
+		State: jsapi.StreamState{Messages: uint64(len(s.messages)), FirstSeq: s.first, LastSeq: s.last()}}
 }
 
 // start returns the index of the first message that a consumer delivers.
@@ -54,6 +54,11 @@ func (s *simulated) start(c jsapi.ConsumerConfig) int {
 	return int(c.StartSeq - s.first)
 }
 
+// consumer returns a new consumer that starts at this index.
+func (s *simulated) consumer(at int) *jsapi.Consumer {
+	return &jsapi.Consumer{Name: "c", NumPending: uint64(len(s.messages) - at), Delivered: jsapi.Position{Stream: s.first + uint64(at) - 1}}
+}
+
 // Whatever happens to the stream and to the connection, each message is received once, in order. Missing
 // messages are counted, except those that were lost with the end of a stream: their number is not known.
 func TestCursorAcceptsEachMessageOnce(t *testing.T) {
@@ -64,8 +69,8 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 		for range rng.IntN(4) {
 			s.add(-1) // before we began
 		}
-		c := cursor{wholeStream: true}
-		taken, lastTaken, counted := 0, -1, int64(0)
+		c := cursor{coverage: coverage{isWhole: true}}
+		taken, lastTaken := 0, -1
 		uncounted := false
 		for round := range 12 {
 			if round > 0 { // what happens while we are away
@@ -93,12 +98,12 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 			}
 			for again := true; again; {
 				again = false
-				config := c.consumerConfig(s.info(), nil)
+				config := c.consumerConfig(s.info(), time.Time{})
 				at := s.start(config)
 				if at > len(s.messages) {
 					t.Fatalf("seed %d: begins after the end: %+v of %+v", seed, config, s)
 				}
-				c.consumerStarted(&jsapi.Consumer{Name: "c", NumPending: uint64(len(s.messages) - at)})
+				c.consumerStarted(s.consumer(at), time.Time{})
 				lost := rng.IntN(10) // of the deliveries, this one is
 				for k := 1; at < len(s.messages); k, at = k+1, at+1 {
 					if rng.IntN(3) == 0 && round > 0 {
@@ -110,7 +115,7 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 					}
 					d := jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: uint64(k), StreamSeq: s.first + uint64(at),
 						Stored: s.messages[at], Pending: uint64(len(s.messages) - at - 1)}
-					v := c.handleDelivery(&d, "")
+					v := c.handleDelivery(&d, "", time.Time{})
 					if v == outOfSync {
 						again = true
 						break
@@ -125,21 +130,18 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 						taken++
 					}
 				}
-				n, _ := c.takeReport(true)
-				counted += n.dropped
 			}
 		}
 		// The last delivery may have been lost: a heartbeat tells, or the next round.
-		config := c.consumerConfig(s.info(), nil)
-		c.consumerStarted(&jsapi.Consumer{Name: "c"})
+		config := c.consumerConfig(s.info(), time.Time{})
+		c.consumerStarted(s.consumer(s.start(config)), time.Time{})
 		for at, k := s.start(config), 1; at < len(s.messages); at, k = at+1, k+1 {
 			d := jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: uint64(k), StreamSeq: s.first + uint64(at), Stored: s.messages[at]}
-			if c.handleDelivery(&d, "") == newDelivery {
+			if c.handleDelivery(&d, "", time.Time{}) == newDelivery {
 				taken++
 			}
 		}
-		n, _ := c.takeReport(true)
-		counted += n.dropped
+		counted := int64(c.account.loss.dropped)
 		if !uncounted && int64(taken)+counted != int64(next) {
 			t.Fatalf("seed %d: took %d and missed %d of %d", seed, taken, counted, next)
 		}
@@ -148,26 +150,26 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 
 func TestCursorDetectsMissingMessages(t *testing.T) {
 	c := cursor{}
-	c.consumerConfig(&jsapi.Stream{Created: time.Unix(1, 0)}, nil)
-	c.consumerStarted(&jsapi.Consumer{Name: "c"})
+	c.consumerConfig(&jsapi.Stream{Created: time.Unix(1, 0)}, time.Time{})
+	c.consumerStarted(&jsapi.Consumer{Name: "c"}, time.Time{})
 	c.awaited = 10
 	take := func(n uint64) {
-		if v := c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: n, StreamSeq: n}, ""); v != newDelivery {
+		if v := c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: n, StreamSeq: n}, "", time.Time{}); v != newDelivery {
 			t.Fatalf("delivery %d: %v", n, v)
 		}
 	}
 	take(1)
 	take(2)
-	if !c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 2, StreamSeq: 9}) || c.checkedSeq != 9 {
+	if !c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 2, StreamSeq: 9}, time.Time{}, time.Time{}) || c.account.position != 9 {
 		t.Errorf("all has come, and it looked up to 9: %+v", c)
 	}
-	if c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 3, StreamSeq: 10}) {
+	if c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 3, StreamSeq: 10}, time.Time{}, time.Time{}) {
 		t.Error("the third delivery has not arrived, and it was not noticed")
 	}
-	if !c.handleStatus(&jsapi.Status{Kind: jsapi.Over, Left: 8}) || c.awaited != 0 {
+	if !c.handleStatus(&jsapi.Status{Kind: jsapi.Over, Left: 8}, time.Time{}, time.Time{}) || c.awaited != 0 {
 		t.Errorf("%d messages are expected, want none", c.awaited)
 	}
-	if c.handleStatus(&jsapi.Status{Kind: jsapi.Gone}) {
+	if c.handleStatus(&jsapi.Status{Kind: jsapi.Gone}, time.Time{}, time.Time{}) {
 		t.Error("the consumer is gone, and it was not noticed")
 	}
 }
@@ -178,8 +180,8 @@ func TestCursorWhenCreatedChanges(t *testing.T) {
 		return &jsapi.Stream{Created: time.Unix(created, 0), State: jsapi.StreamState{Messages: lastSeq, FirstSeq: 1, LastSeq: lastSeq, FirstTime: time.Unix(first, 0)}}
 	}
 	deliver := func(c *cursor, stored int64) deliveryKind {
-		c.consumerStarted(&jsapi.Consumer{Name: "c"})
-		return c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 11, Stored: stored * 1e9}, "")
+		c.consumerStarted(&jsapi.Consumer{Name: "c"}, time.Time{})
+		return c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 11, Stored: stored * 1e9}, "", time.Time{})
 	}
 	for name, tc := range map[string]struct {
 		now    *jsapi.Stream
@@ -192,14 +194,14 @@ func TestCursorWhenCreatedChanges(t *testing.T) {
 		"others, by an earlier clock": {stream(5, 6, 12), 7, true},
 	} {
 		c := cursor{}
-		c.consumerConfig(stream(1, 10, 10), nil)
+		c.consumerConfig(stream(1, 10, 10), time.Time{})
 		deliver(&c, 20)
-		config := c.consumerConfig(tc.now, nil)
+		config := c.consumerConfig(tc.now, time.Time{})
 		if tc.stored > 0 && deliver(&c, tc.stored) == outOfSync {
-			config = c.consumerConfig(tc.now, nil)
+			config = c.consumerConfig(tc.now, time.Time{})
 		}
-		if (c.lossErr != nil) != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
-			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, (c.lossErr != nil), config)
+		if (c.account.loss.err != nil) != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
+			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, (c.account.loss.err != nil), config)
 		}
 	}
 }
@@ -213,16 +215,16 @@ func TestCursorProvesNothingAfterAReusedSequence(t *testing.T) {
 			stream.State = jsapi.StreamState{FirstSeq: 1, LastSeq: 6, Messages: 6}
 			consumer.NumPending = 1
 		}
-		c := cursor{identity: streamIdentity{created: stream.Created}, lastSeq: 5, checkedSeq: 5}
-		c.handleLoss()
-		c.consumerConfig(stream, nil)
-		c.consumerStarted(consumer)
+		c := cursor{identity: streamIdentity{created: stream.Created}, lastSeq: 5, account: account{position: 5}}
+		c.handleLoss(time.Time{})
+		c.consumerConfig(stream, time.Time{})
+		c.consumerStarted(consumer, time.Time{})
 		if late {
-			c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 6, Times: 1}, "")
+			c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 6, Times: 1}, "", time.Time{})
 		}
-		report, ok := c.takeReport(true)
-		if !ok || report.noneMissed {
-			t.Errorf("with a late message %v: reported %v, %+v", late, ok, report)
+		reports := c.takeReports(time.Time{})
+		if len(reports) != 1 || reports[0].noneMissed {
+			t.Errorf("with a late message %v: %+v", late, reports)
 		}
 	}
 }

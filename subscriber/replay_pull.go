@@ -86,3 +86,6 @@ func (p *pullSizer) next(awaited int, now time.Time) jsapi.Pull {
 func (p *pullSizer) hasLargeTaken(d time.Duration, now time.Time) bool {
 	return p.wasLarge && now.Sub(p.window.requestedAt) >= d
 }
+
+// expiry returns when the last request ends, if it gets no messages.
+func (p *pullSizer) expiry() time.Time { return p.window.requestedAt.Add(p.allowed.Expires) }

@@ -33,6 +33,22 @@ func FromSequence(seq uint64) ReplayOption {
 // from now on.
 func FromTime(t time.Time) ReplayOption { return startAt(startPosition{kind: atTime, time: t}) }
 
+// startPosition is where a subscription with Replay starts if it has no position yet.
+type startPosition struct {
+	kind startKind
+	seq  uint64    // for atSequence
+	time time.Time // for atTime
+}
+
+type startKind uint8
+
+const (
+	atEnd startKind = iota // only new messages
+	atBeginning
+	atSequence
+	atTime
+)
+
 func startAt(p startPosition) ReplayOption {
 	return ReplayOption{func(o *replayOptions) {
 		o.start = p

@@ -1,0 +1,265 @@
+package subscriber
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/internal/jsapi"
+)
+
+// This file has the cursor's side of the account: what it knows about each gap when it passes it,
+// and when it needs the state of the stream.
+
+// checkInterval is the least time from one request for that state to the next. A catch-up does not
+// wait for it.
+const checkInterval = time.Second
+
+// coverage shows which of the stream's messages are for the subscription, and when it removes them.
+type coverage struct {
+	isWhole    bool // all of them are
+	keepsAcked bool // it keeps messages after they were acked
+	// historyEnd is the stream's last sequence at our start, if the stream may have lacked earlier
+	// ones already. Otherwise it is 0.
+	historyEnd uint64
+}
+
+// needsEvidence reports whether a gap after this sequence may have had no message for us.
+func (c *coverage) needsEvidence(seq uint64) bool { return !c.isWhole || seq < c.historyEnd }
+
+// passTo moves the position over sequences for which the consumer has delivered nothing to us.
+// unseen is the number of deliveries that it has made meanwhile.
+func (c *cursor) passTo(to, unseen uint64, now time.Time) {
+	if unseen > 0 {
+		c.dropAnnouncements() // those deliveries had announced messages
+	}
+	if c.account.position < c.historyEnd && c.historyEnd < to {
+		c.account.pass(c.historyEnd, c.kindOfGap(c.historyEnd, unseen, now))
+	}
+	if c.account.position < to {
+		c.account.pass(to, c.kindOfGap(to, unseen, now))
+	}
+}
+
+func (c *cursor) kindOfGap(to, unseen uint64, now time.Time) gapKind {
+	from := c.account.position
+	needsProof := c.catchUp.reason != firstStart
+	switch {
+	case !c.isWhole && c.readiness.covers(from, now):
+		return noneOfOurs
+	case unseen > 0 && c.isWhole && to-from <= unseen && !needsProof:
+		return noneOfOurs // other programs have received them
+	case unseen > 0:
+		return mayBeUnseen
+	case !c.needsEvidence(from):
+		return allRemoved
+	case (from < c.historyEnd || !c.keepsAcked) && !needsProof:
+		return mayBeOld
+	}
+	return mayBeOurs
+}
+
+// passRemoved moves the position over the messages before the stream's first one, but not past
+// limit. They were removed before the consumer reached them. If the reader was connected and
+// keeps up, they had other subjects.
+func (c *cursor) passRemoved(s *jsapi.Stream, limit uint64, now time.Time) {
+	to := min(s.State.FirstKept()-1, limit)
+	wasAway := c.catchUp.reason == lostConnection || c.nextDelivery == 0
+	if to <= c.account.position {
+		return
+	}
+	if c.isWhole || wasAway && c.keepsAcked {
+		c.dropAnnouncements() // or they would count twice
+		c.account.pass(to, allRemoved)
+	} else {
+		c.passTo(to, 0, now)
+	}
+}
+
+// dropAnnouncements is called if it will not be seen whether the announced messages arrive.
+func (c *cursor) dropAnnouncements() {
+	if c.account.suspected > 0 && c.announced.earlier.left > 0 {
+		c.account.loss.isUnknown = true
+	}
+	c.account.suspected = 0
+	c.announced = announcements{}
+}
+
+// accountFor records a delivery. unseen counts the deliveries before it that did not reach us.
+func (c *cursor) accountFor(d *jsapi.Delivery, unseen uint64, now time.Time) {
+	isAhead := d.StreamSeq > c.account.position
+	if isAhead && d.Times > 1 { // the messages before it may be repeated, too
+		unseen = max(unseen, 1)
+	}
+	needsEvidence := c.needsEvidence(c.account.position)
+	if unseen == 0 && c.hasOverrun(d, now) {
+		c.account.pass(d.StreamSeq-1, overrun)
+	}
+	c.passTo(d.StreamSeq-1, unseen, now)
+	c.account.pass(d.StreamSeq, noneOfOurs)
+	if needsEvidence && d.Times == 1 {
+		c.account.addProof(c.announced.arrive(d, c.clock.at(now)))
+	}
+	if isAhead && d.Times == 1 { // the consumer repeats older messages first
+		c.account.endRedeliveries()
+	}
+	if !c.isWhole {
+		c.readiness.resume(now)
+		c.readiness.delay(c.clock.storedAt(d, now))
+	}
+}
+
+// hasOverrun reports whether d, and the gap before it, have waited for space in the queue.
+func (c *cursor) hasOverrun(d *jsapi.Delivery, now time.Time) bool {
+	if c.isWhole || !c.keepsAcked || c.readiness.covers(c.account.position, now) {
+		return false
+	}
+	return c.clock.storedAt(d, now).Before(c.readiness.fullUntil)
+}
+
+// checkReady records whether the consumer would now deliver a new message at once.
+func (c *cursor) checkReady(now time.Time) {
+	if c.awaited > 0 && !c.hasPending && len(c.unacked.unhandled) == 0 {
+		c.readiness.resume(now)
+	}
+}
+
+// follow applies the position that the consumer has reached, if it has no message for us now.
+func (c *cursor) follow(p jsapi.Position, now time.Time) {
+	if p.Consumer+1 < c.nextDelivery {
+		return // a later delivery has overtaken it
+	}
+	unseen := p.Consumer + 1 - c.nextDelivery
+	c.reclaim.countOthers(unseen)
+	c.nextDelivery += unseen
+	c.passTo(p.Stream, unseen, now)
+	if len(c.unacked.unhandled) > 0 {
+		return // it may wait for our ack
+	}
+	c.hasPending = false
+	c.account.addProof(c.announced.announce(0, c.clock.at(now)))
+	c.account.forgetHints()
+	c.checkReady(now)
+	if c.catchUp.phase == upToDate {
+		c.account.endRedeliveries()
+	}
+}
+
+// awaitBacklog is called when the end of the backlog is known, and the consumer can deliver.
+func (c *cursor) awaitBacklog(isEmpty bool, now time.Time) {
+	c.catchUp.phase = awaitsBacklog
+	if isEmpty {
+		c.endBacklog(now)
+	}
+}
+
+// endBacklog is called when the consumer has no more messages of the backlog.
+func (c *cursor) endBacklog(now time.Time) {
+	if c.catchUp.phase != awaitsBacklog {
+		return
+	}
+	c.stopExpectingLast()
+	if c.needsEvidence(c.account.position) {
+		c.passTo(c.catchUp.end, 0, now)
+	} else { // nats-server may count a new message as pending too late, so the state decides
+		c.account.pass(c.catchUp.end, allOurs)
+	}
+	c.account.endRedeliveries()
+	c.catchUp.phase = upToDate
+	if c.catchUp.reason != firstStart && c.account.hasGaps() {
+		c.catchUp.phase = awaitsProof
+		c.nextCheckAt = time.Time{}
+	}
+}
+
+// handleLoss is called when the connection is lost. An EventCaughtUp will follow.
+func (c *cursor) handleLoss(now time.Time) {
+	c.catchUp.begin(lostConnection)
+	c.readiness.interrupt(now)
+	c.nextCheckAt = time.Time{}
+}
+
+// loseTrack is called if the stream's sequences do not continue from our position.
+func (c *cursor) loseTrack() {
+	c.account.loss.isUnknown = true
+	c.catchUp.lastLate = 0
+}
+
+// needsState reports whether the cursor waits for a state of the stream.
+func (c *cursor) needsState() bool {
+	awaitsState := c.catchUp.phase == awaitsEnd || c.catchUp.phase == awaitsProof
+	return awaitsState || len(c.account.open) > 0 || !c.isWhole && c.readiness.needsState()
+}
+
+// stateCheck describes a request for the state of the stream.
+type stateCheck struct {
+	at    time.Time
+	phase catchUpPhase
+}
+
+func (c *cursor) beginCheck(now time.Time) stateCheck {
+	c.account.beginCheck()
+	c.nextCheckAt = now.Add(checkInterval)
+	return stateCheck{now, c.catchUp.phase}
+}
+
+// endCheck applies the answer to that request.
+func (c *cursor) endCheck(check stateCheck, stream *jsapi.Stream, now time.Time) {
+	s := &stream.State
+	if c.isNewStream(stream) {
+		c.loseTrack()
+	}
+	c.clock.set(stream.Timestamp, check.at)
+	c.account.endCheck(s)
+	c.readiness.handleState(s, check.at, c.account.position)
+	switch {
+	case check.phase != c.catchUp.phase:
+	case check.phase == awaitsEnd:
+		c.catchUp.end = s.LastSeq
+		c.awaitBacklog(c.account.position >= s.LastSeq && c.account.again.size == 0, now)
+	case check.phase == awaitsProof:
+		c.catchUp.phase = upToDate
+	}
+}
+
+// takeReports returns the contents of the events that are due.
+func (c *cursor) takeReports(now time.Time) []catchUpReport {
+	return c.catchUp.takeReports(&c.account.loss, now)
+}
+
+// beginLastCheck is called at the end of the subscription. It reports whether takeLastReports needs
+// the state of the stream.
+func (c *cursor) beginLastCheck() bool {
+	c.account.endRedeliveries()
+	c.account.beginCheck()
+	return c.account.hasGaps()
+}
+
+// takeLastReports returns the events for all that is not reported yet. stream is nil if its state
+// is unknown.
+func (c *cursor) takeLastReports(stream *jsapi.Stream, now time.Time) []catchUpReport {
+	var state *jsapi.StreamState
+	if stream != nil && !c.isNewStream(stream) {
+		state = &stream.State
+	}
+	c.account.endCheck(state)
+	c.dropAnnouncements()
+	if c.catchUp.phase == awaitsProof {
+		c.catchUp.phase = upToDate
+	}
+	reports := c.takeReports(now)
+	if c.account.loss != (loss{}) {
+		reports = append(reports, c.catchUp.takeLoss(&c.account.loss, now)...)
+	}
+	return reports
+}
+
+// agenda has all that makes the readLoop act on the account. It must wake up if that changes.
+type agenda struct {
+	phase               catchUpPhase
+	hasLoss, needsState bool
+}
+
+func (c *cursor) agenda() agenda {
+	return agenda{c.catchUp.phase, c.account.loss != loss{}, c.needsState()}
+}
