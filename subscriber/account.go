@@ -23,7 +23,8 @@ type account struct {
 	again gap
 
 	// proved counts announced messages that never came. suspected counts removed sequences that may
-	// have had other subjects. Each is only a hint, but together they are a loss.
+	// have had other subjects. A loss is counted when both agree: the server's number of pending
+	// messages can be wrong.
 	proved, suspected uint64
 
 	loss loss // is not reported yet

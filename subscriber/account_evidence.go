@@ -77,16 +77,17 @@ func (a *announcements) announce(pending uint64, serverNow int64) (lost uint64) 
 	return lost
 }
 
-// briefDelay is how long a message may wait in the stream although its reader keeps up. A removal
-// within this time looks like traffic on other subjects.
+// briefDelay is how long a message may wait in the stream although its reader keeps up, in
+// addition to the time on the link. A removal within this time looks like traffic on other subjects.
 const briefDelay = 20 * time.Millisecond
 
 // readiness knows which sequences were stored while the consumer would have delivered a message at
 // once. A gap among those had only other subjects, whatever the stream has removed since.
 type readiness struct {
-	delayedSince time.Time // zero while the reader is ready
-	readyAt      time.Time // the end of the last delay that was not brief
-	fullUntil    time.Time // the end of the last delay for space in the queue
+	roundTrip    time.Duration // of the connection; it is in each measured delay, and in the clock's error
+	delayedSince time.Time     // zero while the reader is ready
+	readyAt      time.Time     // the end of the last delay that was not brief
+	fullUntil    time.Time     // the end of the last delay for space in the queue
 	// delayedTo is the last sequence that may have been stored during such a delay. It is
 	// MaxUint64 until a state of the stream shows it.
 	delayedTo uint64
@@ -112,7 +113,7 @@ func (r *readiness) resume(now time.Time) {
 }
 
 func (r *readiness) isLate(now time.Time) bool {
-	return !r.delayedSince.IsZero() && now.Sub(r.delayedSince) > briefDelay
+	return !r.delayedSince.IsZero() && now.Sub(r.delayedSince) > briefDelay+2*r.roundTrip
 }
 
 // covers reports whether the reader was ready for all messages after this sequence.

@@ -11,8 +11,8 @@ import (
 // This file has the cursor's side of the account: what it knows about each gap when it passes it,
 // and when it needs the state of the stream.
 
-// checkInterval is the least time from one request for that state to the next. A catch-up does not
-// wait for it.
+// checkInterval is the least time from one request for that state to the next. Only a catch-up makes
+// its request at once.
 const checkInterval = time.Second
 
 // coverage shows which of the stream's messages are for the subscription, and when it removes them.
@@ -21,7 +21,8 @@ type coverage struct {
 	keepsAcked bool // it keeps messages after they were acked
 	// historyEnd is the stream's last sequence at our start, if the stream may have lacked earlier
 	// ones already. Otherwise it is 0.
-	historyEnd uint64
+	historyEnd    uint64
+	removedBefore uint64 // how many messages the stream had removed at that time
 }
 
 // needsEvidence reports whether a gap after this sequence may have had no message for us.
@@ -43,12 +44,12 @@ func (c *cursor) passTo(to, unseen uint64, now time.Time) {
 
 func (c *cursor) kindOfGap(to, unseen uint64, now time.Time) gapKind {
 	from := c.account.position
-	needsProof := c.catchUp.reason != firstStart
+	needsProof := c.catchUp.reason != noCatchUp
 	switch {
 	case !c.isWhole && c.readiness.covers(from, now):
 		return noneOfOurs
-	case unseen > 0 && c.isWhole && to-from <= unseen && !needsProof:
-		return noneOfOurs // other programs have received them
+	case unseen > 0 && !needsProof && (c.isWhole && to-from <= unseen || !c.keepsAcked):
+		return noneOfOurs // other programs have received them, and their acks may remove them
 	case unseen > 0:
 		return mayBeUnseen
 	case !c.needsEvidence(from):
@@ -92,6 +93,9 @@ func (c *cursor) accountFor(d *jsapi.Delivery, unseen uint64, now time.Time) {
 		unseen = max(unseen, 1)
 	}
 	needsEvidence := c.needsEvidence(c.account.position)
+	if !c.isWhole { // an old message shows a delay that only the server knew, such as a pause
+		c.readiness.delay(c.clock.storedAt(d, now))
+	}
 	if unseen == 0 && c.hasOverrun(d, now) {
 		c.account.pass(d.StreamSeq-1, overrun)
 	}
@@ -166,7 +170,7 @@ func (c *cursor) endBacklog(now time.Time) {
 	}
 	c.account.endRedeliveries()
 	c.catchUp.phase = upToDate
-	if c.catchUp.reason != firstStart && c.account.hasGaps() {
+	if c.catchUp.reason != noCatchUp && c.account.hasGaps() {
 		c.catchUp.phase = awaitsProof
 		c.nextCheckAt = time.Time{}
 	}
@@ -210,7 +214,7 @@ func (c *cursor) endCheck(check stateCheck, stream *jsapi.Stream, now time.Time)
 		c.loseTrack()
 	}
 	c.clock.set(stream.Timestamp, check.at)
-	c.account.endCheck(s)
+	c.settleChecked(s)
 	c.readiness.handleState(s, check.at, c.account.position)
 	switch {
 	case check.phase != c.catchUp.phase:
@@ -219,6 +223,13 @@ func (c *cursor) endCheck(check stateCheck, stream *jsapi.Stream, now time.Time)
 		c.awaitBacklog(c.account.position >= s.LastSeq && c.account.again.size == 0, now)
 	case check.phase == awaitsProof:
 		c.catchUp.phase = upToDate
+	}
+}
+
+func (c *cursor) settleChecked(s *jsapi.StreamState) {
+	c.account.endCheck(s)
+	if s != nil && s.Removed() == c.removedBefore { // all holes are older than the subscription
+		c.account.suspected = 0
 	}
 }
 
@@ -242,7 +253,7 @@ func (c *cursor) takeLastReports(stream *jsapi.Stream, now time.Time) []catchUpR
 	if stream != nil && !c.isNewStream(stream) {
 		state = &stream.State
 	}
-	c.account.endCheck(state)
+	c.settleChecked(state)
 	c.dropAnnouncements()
 	if c.catchUp.phase == awaitsProof {
 		c.catchUp.phase = upToDate
@@ -254,7 +265,7 @@ func (c *cursor) takeLastReports(stream *jsapi.Stream, now time.Time) []catchUpR
 	return reports
 }
 
-// agenda has all that makes the readLoop act on the account. It must wake up if that changes.
+// agenda shows what the readLoop must do for the account. The loop must be woken if it changes.
 type agenda struct {
 	phase               catchUpPhase
 	hasLoss, needsState bool

@@ -22,7 +22,7 @@ func (c *cursor) beginStart(
 	if !hadPosition && !isExisting && c.catchUp.reason == lostConnection && c.start.kind == atEnd {
 		c.loseTrack() // the subscription starts only now
 	}
-	reason := firstStart
+	reason := noCatchUp
 	if hadPosition || isExisting {
 		reason = laterStart
 	}
@@ -31,7 +31,9 @@ func (c *cursor) beginStart(
 	c.identity.update(s, continues && !isExisting)
 	c.keepsAcked = s.Config.Retention != jsapi.Interest && s.Config.Retention != jsapi.WorkQueue
 	c.clock.set(s.Timestamp, requestedAt)
-	c.readiness.interrupt(requestedAt)
+	if reason != noCatchUp || c.start.kind != atEnd { // otherwise no earlier message concerns us
+		c.readiness.interrupt(requestedAt)
+	}
 	c.lastAgain = notExpected
 	return continues
 }
@@ -101,6 +103,7 @@ func (c *cursor) restartAt(position uint64, s *jsapi.Stream) {
 	if s.State.Holes() > 0 {
 		c.historyEnd = s.State.LastSeq
 	}
+	c.removedBefore = s.State.Removed()
 }
 
 func (c *cursor) startAtBeginning(s *jsapi.Stream) jsapi.ConsumerConfig {
@@ -158,7 +161,8 @@ func (c *cursor) passUnseen(to uint64) {
 func (c *cursor) takeOver(s *jsapi.Stream, existing *jsapi.Consumer) {
 	position := existing.FinishedTo()
 	c.restartAt(position, s)
-	c.historyEnd = 0
+	c.historyEnd = 0 // the consumer is older than these holes
+	c.removedBefore = 0
 	from := max(existing.Config.StartSeq, 1)
 	if c.isWhole {
 		from = max(from, position)
@@ -203,6 +207,7 @@ func (c *cursor) consumerStarted(made *jsapi.Consumer, now time.Time) {
 	c.awaited = 0
 	c.received = 0
 	c.hasPending = made.NumPending > 0
+	c.readiness.delay(now) // until the first request
 	c.reclaim.consumerStarted(made, c.lacksDelivered(made), othersAcked)
 	c.catchUp.redeliveryEnd = 0
 	if c.lacksDelivered(made) {

@@ -20,12 +20,11 @@ func (l *readLoop) report() {
 	r := l.replay
 	now := time.Now()
 	r.mu.Lock()
-	reports := r.cursor.takeReports(now)
+	r.emitCaughtUpLocked(r.cursor.takeReports(now))
 	dueAt := r.cursor.catchUp.lossDueAt
 	needsState := r.cursor.needsState()
 	checkAt := r.cursor.nextCheckAt
 	r.mu.Unlock()
-	r.emitCaughtUp(reports)
 	switch {
 	case !needsState:
 	case !now.Before(checkAt):
@@ -38,7 +37,8 @@ func (l *readLoop) report() {
 	}
 }
 
-func (r *replay) emitCaughtUp(reports []catchUpReport) {
+// emitCaughtUpLocked only queues the events. With the lock, none can follow those of handleClientEnd.
+func (r *replay) emitCaughtUpLocked(reports []catchUpReport) {
 	for _, report := range reports {
 		r.client.Emit(Event{
 			Kind:       EventCaughtUp,
@@ -97,7 +97,14 @@ func (r *replay) reportLast(ctx context.Context) {
 		})
 	}
 	r.mu.Lock()
-	reports := r.cursor.takeLastReports(stream, time.Now())
-	r.mu.Unlock()
-	r.emitCaughtUp(reports)
+	defer r.mu.Unlock()
+	r.emitCaughtUpLocked(r.cursor.takeLastReports(stream, time.Now()))
+}
+
+// handleClientEnd reports the last losses without a request.
+func (r *replay) handleClientEnd() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cursor.beginLastCheck()
+	r.emitCaughtUpLocked(r.cursor.takeLastReports(nil, time.Now()))
 }

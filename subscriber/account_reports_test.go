@@ -1,0 +1,128 @@
+package subscriber_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/subscriber"
+)
+
+// recreate replaces the stream S by one with these settings.
+func (p *slowPath) recreate(t *testing.T, config map[string]any) {
+	p.api(t, "STREAM.DELETE.S", nil)
+	config["storage"] = "memory"
+	p.add(t, "S", config, "a", "b")
+}
+
+func (r *cutReader) expectNoReport(t *testing.T) {
+	t.Helper()
+	if len(r.events.All(subscriber.EventCaughtUp)) > 0 {
+		t.Errorf("nothing was missed, but:\n%v", &r.events)
+	}
+}
+
+// Another subject replaces its message all the time.
+func TestReaderThatKeepsUpReportsNothing(t *testing.T) {
+	for _, delay := range []time.Duration{0, 50 * time.Millisecond} {
+		for name, option := range map[string]subscriber.Option{"Replay": subscriber.Replay(), "Durable": subscriber.Replay(subscriber.Durable("d"))} {
+			t.Run(fmt.Sprint(name, ", ", delay), func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+					p.delay = delay
+					p.recreate(t, map[string]any{"max_msgs_per_subject": 1})
+					r, _ := p.program(t, func(*subscriber.Msg) {}, option)
+					for n := range 300 {
+						p.fill(t, "b", 2, 1)
+						if n%100 == 50 {
+							p.fill(t, "a", 1, 1)
+						}
+						time.Sleep(130 * time.Millisecond)
+					}
+					testenv.Must(t, r.Close())
+					r.expectNoReport(t)
+				})
+			})
+		}
+	}
+}
+
+func TestAcksOfOtherProgramsAreNoLoss(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.recreate(t, map[string]any{"retention": "workqueue"})
+		first, _ := p.program(t, taking(t, 100*time.Millisecond), asDurable)
+		second, _ := p.program(t, taking(t, 100*time.Millisecond), asDurable)
+		for range 10 {
+			p.fill(t, "a", 3, 1)
+			time.Sleep(time.Second)
+		}
+		first.expectNoReport(t)
+		second.expectNoReport(t)
+	})
+}
+
+func TestOldHolesAreNoLoss(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 100, 1)
+		p.api(t, "STREAM.MSG.DELETE.S", map[string]int{"seq": 3})
+		r, _ := p.program(t, taking(t, time.Second), subscriber.Replay(subscriber.FromBeginning()), subscriber.MaxPending(4, 0))
+		time.Sleep(10 * time.Second)
+		_ = r.Close() // its error counts the queued messages
+		r.expectNoReport(t)
+	})
+}
+
+func TestLossInAPausedConsumerIsReported(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.recreate(t, map[string]any{"max_msgs": 10})
+		r, _ := p.program(t, taking(t, 0), asDurable)
+		time.Sleep(2 * time.Second)
+		p.api(t, "CONSUMER.PAUSE.S.d", map[string]time.Time{"pause_until": time.Now().Add(500 * time.Millisecond)})
+		p.fill(t, "a", 100, 1)
+		if e := r.events.Next(t, subscriber.EventCaughtUp); e.NoneMissed {
+			t.Error(e)
+		}
+	})
+}
+
+// The second loss waits for the interval between two reports when the subscriber ends.
+func TestLastLossIsReported(t *testing.T) {
+	for _, end := range []string{"Close", "Drain", "Config.Context"} {
+		t.Run(end, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.recreate(t, map[string]any{"max_msgs": 1})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				var events eventlog.Log
+				sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial, Context: ctx, OnEvent: events.Add})
+				var log passLog
+				testenv.MustGet[*subscriber.Subscription](t)(sub.SubscribeFunc("*", log.handler(taking(t, 5*time.Millisecond)),
+					subscriber.Replay(subscriber.FromStream("S")), subscriber.MaxPending(2, 0)))
+				for range 2 {
+					p.fill(t, "a", 10, 1)
+					time.Sleep(50 * time.Millisecond)
+				}
+				switch end {
+				case "Close":
+					testenv.Must(t, sub.Close())
+				case "Drain":
+					testenv.Must(t, sub.Drain(ctx))
+				default:
+					cancel()
+				}
+				events.Nth(t, subscriber.EventClosed, 1)
+				handled, _ := log.get()
+				count := int64(len(handled))
+				for _, e := range events.All(subscriber.EventCaughtUp) {
+					count += e.Event.Dropped.Messages
+				}
+				if count != 20 || len(events.All(subscriber.EventCaughtUp)) != 2 {
+					t.Errorf("%v were handled:\n%v", handled, &events)
+				}
+			})
+		})
+	}
+}
