@@ -79,6 +79,7 @@ func (c *cursor) moveToStart(s *jsapi.Stream, now time.Time) jsapi.ConsumerConfi
 		c.restartAt(s.State.LastSeq, s)
 	case c.start.kind == atSequence:
 		c.restartAt(c.start.seq-1, s)
+		c.historyEnd = 0 // the program expects each message from there on
 		c.passRemoved(s, math.MaxUint64, now)
 	case c.start.kind == atTime && c.start.time.After(time.Unix(0, 0)):
 		c.lastStored = c.start.time.UnixNano() - 1 // the consumer starts after lastStored

@@ -20,7 +20,7 @@ func FromBeginning() ReplayOption { return startAt(startPosition{kind: atBeginni
 // FromSequence starts the subscription with the message that has this sequence in the stream: see
 // Msg.Sequence. The first message has sequence 1. If the stream has dropped that message, the
 // subscription starts with the next one that it has, and an EventCaughtUp reports the dropped
-// messages.
+// messages. It also reports later ones that were deleted before the start.
 //
 // It is an error if seq is higher than the sequence of the next message that the stream will store.
 // The sequence is then probably from a stream that was deleted.
