@@ -142,9 +142,9 @@ func (c *cursor) follow(p jsapi.Position, now time.Time) {
 	}
 	c.hasPending = false
 	c.account.addProof(c.announced.announce(0, c.clock.at(now)))
-	c.account.forgetHints()
 	c.checkReady(now)
-	if c.catchUp.phase == upToDate {
+	if c.catchUp.phase == upToDate { // otherwise the backlog's end may yet pass the gap
+		c.account.forgetHints()
 		c.account.endRedeliveries()
 	}
 }
