@@ -46,8 +46,8 @@ func (c *cursor) kindOfGap(to, unseen uint64, now time.Time) gapKind {
 	from := c.account.position
 	needsProof := c.catchUp.reason != noCatchUp
 	switch {
-	case !c.isWhole && c.readiness.covers(from, now):
-		return noneOfOurs
+	case unseen == 0 && !c.isWhole && c.readiness.covers(from, now):
+		return noneOfOurs // after a delivery to another program, the consumer may have waited for its ack
 	case unseen > 0 && !needsProof && (c.isWhole && to-from <= unseen || !c.keepsAcked):
 		return noneOfOurs // other programs have received them, and their acks may remove them
 	case unseen > 0:
