@@ -1,0 +1,255 @@
+package subscriber_test
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
+)
+
+var (
+	firstSeed = flag.Int("accounting.seed", 0, "run TestAccounting only with this seed, or from it on with -accounting.seeds")
+	seedCount = flag.Int("accounting.seeds", 0, "the number of seeds for TestAccounting")
+)
+
+// TestAccounting runs random schedules, and compares the reader's events with what it has lost. A
+// seed fixes the steps, but not the order of goroutines within an instant: repeat it with -count.
+func TestAccounting(t *testing.T) {
+	t.Parallel()
+	count := testenv.Pick(170, 600, 10_000)
+	switch {
+	case *seedCount > 0:
+		count = *seedCount
+	case *firstSeed > 0:
+		count = 1
+	}
+	for i := range count {
+		seed := max(*firstSeed, 1) + i
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				random := rand.New(rand.NewPCG(uint64(seed), 0))
+				w := newWorld(t, p, randomSetup(random))
+				w.note("repeat with -run TestAccounting -accounting.seed %d", seed)
+				newSchedule(w, random).run()
+				w.finish()
+			})
+		})
+	}
+}
+
+func oneOf[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
+
+func someOf[T any](random *rand.Rand, values ...T) []T {
+	return slices.DeleteFunc(values, func(T) bool { return random.IntN(3) == 0 })
+}
+
+func randomSetup(random *rand.Rand) setup {
+	return setup{
+		limits:    oneOf(random, limits{}, limits{}, limits{msgs: 10}, limits{msgs: 40}, limits{perSubject: 5}, limits{age: 2 * time.Second}),
+		subject:   oneOf(random, "s.a", "s.*"),
+		isDurable: oneOf(random, false, true),
+		window:    oneOf(random, 4, 16, 4096),
+		delay:     oneOf(random, 0, 0, time.Millisecond),
+	}
+}
+
+// schedule takes random steps. It uses only some kinds of them, because a mix of all would excuse
+// almost any report.
+type schedule struct {
+	w          *world
+	random     *rand.Rand
+	changes    []func() // of the stream
+	hindrances []hindrance
+	pauses     []time.Duration
+}
+
+// hindrance keeps the reader from reading. Both functions do nothing if they do not apply.
+type hindrance struct{ begin, end func() }
+
+func newSchedule(w *world, random *rand.Rand) *schedule {
+	s := &schedule{w: w, random: random}
+	s.changes = append(someOf(random, s.purge, s.deleteOne), s.publish, s.publish)
+	if random.IntN(8) == 0 {
+		s.changes = append(s.changes, w.createAgain)
+	}
+	s.pauses = oneOf(random,
+		[]time.Duration{0, 0, 0, 100 * time.Millisecond}, // steps come before the reader has reported
+		[]time.Duration{0, 0, 0, 0, 300 * time.Millisecond, time.Second, 3 * time.Second, 7 * time.Second},
+	)
+	heal := func() { w.setLink(linkUp) }
+	all := []hindrance{
+		{func() { w.setHeld(true) }, func() { w.setHeld(false) }},
+		{func() { w.setLink(linkCut) }, heal},
+		{func() { w.setLink(oneOf(random, linkMute, linkDeaf)) }, heal},
+		{func() { w.end(oneOf(random, byClose, byClose, byDrain, byKill)) }, s.start},
+	}
+	if random.IntN(10) > 0 {
+		s.hindrances = someOf(random, all...)
+	}
+	return s
+}
+
+func (s *schedule) run() {
+	for range s.random.IntN(3) {
+		oneOf(s.random, s.publish, s.publish, s.purge, s.deleteOne)()
+	}
+	s.start()
+	for range 2 + s.random.IntN(5) {
+		s.changeStream(s.random.IntN(2))
+		var active []hindrance
+		for range min(1+s.random.IntN(2), len(s.hindrances)) {
+			h := oneOf(s.random, s.hindrances...)
+			h.begin()
+			s.changeStream(s.random.IntN(4))
+			active = append(active, h)
+		}
+		for _, h := range active {
+			h.end()
+			s.pause()
+		}
+	}
+}
+
+func (s *schedule) changeStream(times int) {
+	for range times {
+		oneOf(s.random, s.changes...)()
+		s.pause()
+	}
+}
+
+func (s *schedule) pause() { time.Sleep(oneOf(s.random, s.pauses...)) }
+
+func (s *schedule) publish() {
+	s.w.publish(oneOf(s.random, "a", "b", "ab", "abbb", "aab"), oneOf(s.random, 1, 3, 8, 30))
+}
+
+func (s *schedule) purge() { s.w.purge(oneOf(s.random, "", "s.a", "s.b"), oneOf(s.random, 0, 0, 2)) }
+
+func (s *schedule) deleteOne() { s.w.deleteOne(s.random.IntN(6)) }
+
+func (s *schedule) start() {
+	if s.w.run == nil {
+		sequence := startPoint(1 + s.random.IntN(len(s.w.current())+1))
+		s.w.start(oneOf(s.random, fromNow, fromNow, fromBeginning, sequence))
+	}
+}
+
+// forEachReader runs a script with Replay and Durable, for one subject and for all. The four rules
+// apply to it, too.
+func forEachReader(t *testing.T, s setup, script func(t *testing.T, w *world)) {
+	t.Parallel()
+	for _, s.subject = range []string{"s.a", "s.*"} {
+		for _, s.isDurable = range []bool{false, true} {
+			s := s
+			t.Run(fmt.Sprintf("%s,durable=%t", s.subject, s.isDurable), func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) { script(t, newWorld(t, p, s)) })
+			})
+		}
+	}
+}
+
+func TestAnnouncedMessagesAreCounted(t *testing.T) {
+	t.Parallel()
+	// Each leaves a held handler, and a delivery that has announced the rest of 60 messages.
+	announcements := map[string]func(*world){
+		"in the first backlog": func(w *world) {
+			w.publish("ab", 60)
+			w.startsHeld = true
+			w.start(fromBeginning)
+		},
+		"later": func(w *world) {
+			w.start(fromNow)
+			w.setHeld(true)
+			w.publish("a", 4) // fills the queue
+			w.publish("ab", 60)
+			w.handleMore(6)
+		},
+	}
+	for name, remove := range map[string]func(*world){
+		"purge":         func(w *world) { w.purge("", 0) },
+		"purge of most": func(w *world) { w.purge("", 6) },
+		"purge of a":    func(w *world) { w.purge("s.a", 0) },
+		"delete":        func(w *world) { w.deleteOne(9) },
+		"limit":         func(w *world) { w.publish("b", 50) },
+	} {
+		for when, announce := range announcements {
+			t.Run(name+","+when, func(t *testing.T) {
+				forEachReader(t, setup{limits: limits{msgs: 60}, window: 4}, func(t *testing.T, w *world) {
+					announce(w)
+					remove(w)
+					w.finish()
+					lost := len(w.readings[0].lost())
+					if dropped := w.readings[0].runs[0].dropped(); lost == 0 || dropped < lost {
+						t.Errorf("%d messages are lost, and Dropped has %d", lost, dropped)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestOtherSubjectsCauseNoReport(t *testing.T) {
+	t.Parallel()
+	for name, l := range map[string]limits{"max_msgs": {msgs: 10}, "per subject": {perSubject: 3}, "max_age": {age: time.Second}} {
+		t.Run(name, func(t *testing.T) {
+			forEachReader(t, setup{limits: l, window: 4096}, func(t *testing.T, w *world) {
+				w.start(fromNow)
+				began, before := time.Now(), w.requests.Load()
+				for range 40 { // a gap before each message
+					w.publish("bba", 3)
+				}
+				for range 4 { // a rare subject
+					for range 8 {
+						w.publish("b", 3)
+						time.Sleep(200 * time.Millisecond)
+					}
+					w.publish("a", 1)
+				}
+				time.Sleep(5 * time.Second)
+				requests, took := w.requests.Load()-before, time.Since(began)
+				if float64(requests) > 2*took.Seconds()+2 {
+					t.Errorf("%d API requests in %v", requests, took)
+				}
+				w.finish()
+				if reports := w.readings[0].reports(); len(reports) > 0 {
+					t.Errorf("reported %q", reports[0].Event)
+				}
+			})
+		})
+	}
+}
+
+func TestReaderThatKeepsUpHasProofWithALimit(t *testing.T) {
+	t.Parallel()
+	for _, meanwhile := range []string{"a", "b", "abbab"} {
+		t.Run(meanwhile, func(t *testing.T) {
+			forEachReader(t, setup{limits: limits{msgs: 20}, window: 4096}, func(t *testing.T, w *world) {
+				w.start(fromNow)
+				for range 3 {
+					for range 6 {
+						w.publish("ab", 5)
+					}
+					w.setLink(linkCut)
+					w.publish(meanwhile, 5)
+					w.setLink(linkUp)
+					time.Sleep(5 * time.Second)
+				}
+				w.finish()
+				proofs := 0
+				for _, r := range w.readings[0].reports() {
+					if r.NoneMissed {
+						proofs++
+					}
+				}
+				if reports := len(w.readings[0].reports()); proofs != 3 || reports != 3 {
+					t.Errorf("%d of %d events have NoneMissed, want 3 of 3", proofs, reports)
+				}
+			})
+		})
+	}
+}
