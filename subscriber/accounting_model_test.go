@@ -27,6 +27,8 @@ func TestAccounting(t *testing.T) {
 		count = *seedCount
 	case *firstSeed > 0:
 		count = 1
+	case testenv.Race: // a seed takes several times as long
+		count /= 5
 	}
 	for i := range count {
 		seed := max(*firstSeed, 1) + i
@@ -249,6 +251,27 @@ func TestReaderThatKeepsUpHasProofWithALimit(t *testing.T) {
 				if reports := len(w.readings[0].reports()); proofs != 3 || reports != 3 {
 					t.Errorf("%d of %d events have NoneMissed, want 3 of 3", proofs, reports)
 				}
+			})
+		})
+	}
+}
+
+// The second loss comes before the next report is due, and the next run cannot know it.
+func TestLastLossIsReportedAtTheEnd(t *testing.T) {
+	t.Parallel()
+	for _, how := range []ending{byClose, byDrain} {
+		t.Run(string(how), func(t *testing.T) {
+			forEachReader(t, setup{window: 4}, func(t *testing.T, w *world) {
+				w.start(fromNow)
+				for range 2 {
+					w.setHeld(true)
+					w.publish("ab", 30)
+					w.purge("", 4)
+					w.setHeld(false)
+				}
+				w.end(how)
+				w.start(fromNow)
+				w.finish()
 			})
 		})
 	}
