@@ -54,6 +54,7 @@ func (f *ClusterFlags) Connector(broker Connector) (c Connector, err error) {
 	}
 	c = broker
 	c.url, c.auth, c.tlsFirst, c.inboxPrefix = s.URL, s.authMethod(), s.TLSFirst, cmp.Or(s.InboxPrefix, broker.inboxPrefix)
+	c.jetStream = s.jetStreamSettings
 	c.TLS, err = s.TLSConfig()
 	return c, err
 }

@@ -118,6 +118,7 @@ file.`,
 	s.register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&s.Description, "description", "", "description of the context")
+	flags.StringVar(&s.Domain, "js-domain", "", "JetStream `domain` for the commands that use streams")
 	flags.BoolVar(&alsoSelect, "select", false, "also select the context")
 	return cmd
 }
@@ -257,6 +258,7 @@ func (s Settings) print(out io.Writer) error {
 	for _, line := range []struct{ name, value string }{
 		{"description", s.Description}, {"url", s.URL}, {"user", s.User}, {"password", s.Password}, {"token", s.Token}, {"creds", s.Creds},
 		{"nkey", s.NKey}, {"user_jwt", s.JWT}, {"user_seed", s.Seed}, {"cert", s.Cert}, {"key", s.Key}, {"ca", s.CA}, {"inbox_prefix", s.InboxPrefix},
+		{"jetstream_domain", s.Domain}, {"jetstream_api_prefix", s.APIPrefix},
 	} {
 		if line.value != "" {
 			fmt.Fprintf(table, "%s\t%s\n", line.name, cli.Visible(line.value))

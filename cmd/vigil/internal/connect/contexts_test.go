@@ -61,7 +61,7 @@ func TestContextCommands(t *testing.T) {
 	if list, err := runInProcess(t, "context|ls|--names"); err != nil || list != "broken\nold\nprod\n" {
 		t.Errorf("%q, %v", list, err)
 	}
-	if shown, err := runInProcess(t, "context|show"); err != nil || shown != "url    nats://old\ntoken  (not shown)\n" {
+	if shown, err := runInProcess(t, "context|show"); err != nil || shown != "url               nats://old\ntoken             (not shown)\njetstream_domain  x\n" {
 		t.Errorf("%s (%v)", shown, err)
 	}
 	if shown, err := runInProcess(t, "context|show|prod"); err != nil || !strings.Contains(shown, "url          tls://prod\n") || !strings.Contains(shown, filepath.Join(home, "app.creds")) {

@@ -44,7 +44,8 @@ If standard error is a terminal, it shows the progress of the copy in percent.
 After an error or an interruption, run the same command again: it continues the move.
 
 The flags that begin with --to are for the cluster. The other flags for the login, the
-NATS_ variables and the selected context are only for the broker.`,
+NATS_ variables and the selected context are only for the broker. A context with
+jetstream_domain or jetstream_api_prefix is refused.`,
 		Example: `  vigil move --to nats://cluster.example:4222 ORDERS KV_settings
   vigil move --to tls://cluster.example --to-creds cluster.creds --replicas 5 ORDERS
   vigil move --context old --to-context new ORDERS`,
@@ -73,6 +74,12 @@ func (f *moveFlags) run(cmd *cobra.Command, streams []string) error {
 	to, err := f.to.Connector(from)
 	if err != nil {
 		return err
+	}
+	if err := from.CheckOwnJetStream(); err != nil {
+		return fmt.Errorf("the broker: %w", err)
+	}
+	if err := to.CheckOwnJetStream(); err != nil {
+		return fmt.Errorf("the cluster (--to-context): %w", err)
 	}
 	ctx := cmd.Context()
 	broker, err := from.Publisher(ctx, "vigil move")

@@ -48,6 +48,7 @@ type commonFlags struct {
 func (f *commonFlags) register(cmd *cobra.Command) {
 	f.Register(cmd)
 	f.RegisterJSON(cmd)
+	f.RegisterDomain(cmd)
 	cmd.Flags().Var(cli.Time(&f.timeout, defaultTimeout), "timeout", "how long to wait for an answer of JetStream")
 }
 
@@ -56,7 +57,7 @@ func (f *commonFlags) withServer(ctx context.Context, do func(server) error) err
 	if f.timeout <= 0 {
 		return cli.Usagef("--timeout %v: want more than 0", f.timeout)
 	}
-	conn, err := f.Connector()
+	conn, err := f.JetStreamConnector()
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,8 @@ func (f *commonFlags) withServer(ctx context.Context, do func(server) error) err
 		return err
 	}
 	defer pub.Close()
-	return connect.ExplainPermission(do(server{pub: pub, timeout: f.timeout}))
+	err = do(server{pub: pub, timeout: f.timeout})
+	return connect.ExplainPermission(conn.ExplainDomain(err, jsapi.ErrNoJetStream))
 }
 
 // checkName is the PreRunE of the commands whose argument is the name of a stream.
