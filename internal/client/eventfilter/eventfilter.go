@@ -36,7 +36,8 @@ func (f *Filter) Selects(e connection.Event) bool {
 		}
 		f.reasons[e.Server], changed = reason, true
 	}
-	if !changed && e.At.Sub(f.reportedAt) < reportEvery {
+	isFirst := e.Attempt == 1 // it has no reason yet, but the reader of "attempt 2" would look for it
+	if !isFirst && !changed && e.At.Sub(f.reportedAt) < reportEvery {
 		return false
 	}
 	f.reportedAt = e.At

@@ -35,3 +35,13 @@ func TestOutage(t *testing.T) {
 		next(time.Second, connection.EventResumed, "b", nil, true)
 	}
 }
+
+func TestFirstAttemptIsSelected(t *testing.T) {
+	var f Filter
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	f.Selects(connection.Event{Kind: connection.EventLost, At: at})
+	isSelected := f.Selects(connection.Event{Kind: connection.EventRetrying, At: at, Attempt: 1})
+	if !isSelected {
+		t.Error("the first attempt is hidden")
+	}
+}

@@ -37,7 +37,7 @@ func TestLog(t *testing.T) {
 			`INFO event=suspect server=a cause=frozen silent_for=1s`},
 		{connection.Event{Kind: connection.EventLost, Server: "a", Loss: gone, Unconfirmed: connection.Tally{Messages: 2, Bytes: 90}},
 			`WARN event=lost server=a cause=host_gone silent_for=1.8s unconfirmed=2 unconfirmed_bytes=90`},
-		{connection.Event{Kind: connection.EventRetrying, Server: "a", Attempt: 1}, `DEBUG event=retrying server=a attempt=1`},
+		{connection.Event{Kind: connection.EventRetrying, Server: "a", Attempt: 1}, `INFO event=retrying server=a attempt=1`},
 		{connection.Event{Kind: connection.EventRetrying, Server: "a", Attempt: 2, Err: refused}, `INFO event=retrying server=a attempt=2 error="connection refused"`},
 		{connection.Event{Kind: connection.EventRetrying, Server: "a", Attempt: 3, Err: refused}, `DEBUG event=retrying server=a attempt=3 error="connection refused"`},
 		{connection.Event{Kind: connection.EventResumed, Server: "a", Attempt: 3, Loss: gone, DeafFrom: at, DeafTo: at.Add(3 * time.Second)},
@@ -57,5 +57,17 @@ func TestLog(t *testing.T) {
 		if got := strings.TrimSpace(out.String()); got != "level="+tc.want+" client=publisher" {
 			t.Errorf("%v:\n%s, want\n%s", tc.event, got, tc.want)
 		}
+	}
+}
+
+func TestUnconfirmedAcksAtTheEndAreNoLoss(t *testing.T) {
+	var hub Hub
+	hub.OnlyAcks.Store(true)
+	q := hub.Add()
+	hub.Emit(connection.Event{Kind: connection.EventClosed, Unconfirmed: connection.Tally{Messages: 6, Bytes: 787}})
+	e, _, _ := hub.Take(q)
+	level := NewLog(nil, "", "").level(e)
+	if !e.OnlyAcks || e.String() != "closed" || level != slog.LevelInfo {
+		t.Errorf("got %q at the level %v, OnlyAcks %v", e, level, e.OnlyAcks)
 	}
 }
