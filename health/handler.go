@@ -15,10 +15,15 @@
 //	              on one server
 //	/metrics      for Prometheus, in its text format
 //
-// The responses of the three checks are JSON. They contain the time and the cause of a loss, and
-// whether subscriptions with Redundant are protected. Use /livez for a liveness probe: with /readyz,
-// Kubernetes would restart every pod when the broker is down. Use /protectedz for monitoring, not
-// for a probe: when one server fails, it can fail in all pods, although they receive every message.
+// /readyz fails even if a second server still delivers, because the program cannot publish.
+//
+// The responses of the three checks are JSON. They have each client's state, and after a loss
+// deaf_since, cause and reason. Subscriptions with Redundant add protection (pending, protected or
+// unprotected), protection_reason, and the URL second_line.
+//
+// Use /livez for a liveness probe: with /readyz, Kubernetes would restart every pod when the broker
+// is down. Use /protectedz for monitoring, not for a probe: when one server fails, it can fail in
+// all pods, although they receive every message.
 //
 // The handler uses only the last element of the path, so it works below any path:
 //
