@@ -168,3 +168,19 @@ func TestCloseBeforeThereIsABroker(t *testing.T) {
 		})
 	}
 }
+
+func TestNoWaitBeginsWithConnected(t *testing.T) {
+	t.Parallel()
+	each(t, func(t *testing.T, start starter) {
+		where := netip.AddrPortFrom(address(t), freePort(t))
+		start(t, where)
+		kinds := make(chan connection.EventKind, 100)
+		cfg := subscriber.Config{NoWait: true, AttemptTimeout: time.Minute, OnEvent: func(e subscriber.Event) { kinds <- e.Kind }}
+		s, err := subscriber.Connect(t.Context(), "nats://"+where.String(), cfg)
+		testenv.Must(t, err)
+		defer s.Close()
+		if first := <-kinds; first != connection.EventConnected {
+			t.Errorf("the first event is %v", first)
+		}
+	})
+}
