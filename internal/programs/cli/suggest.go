@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"vigil/internal/typo"
 )
 
 // unknownCommand returns the text of an error if the first argument of cmd should be a subcommand, otherwise "". This
@@ -39,7 +41,7 @@ func similarCommands(cmd *cobra.Command, typed string) []string {
 }
 
 // similarFlags returns the flags of cmd that have typed as one of their words, such as --connection-name for "name".
-// It also returns a flag that differs from typed only in "-" and "_".
+// It also returns a flag that differs from typed only in "-" and "_". Without such flags, it returns mistypedFlags.
 func similarFlags(cmd *cobra.Command, typed string) []string {
 	var names []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -49,5 +51,22 @@ func similarFlags(cmd *cobra.Command, typed string) []string {
 			names = append(names, "--"+f.Name)
 		}
 	})
+	if len(names) == 0 {
+		return mistypedFlags(cmd, typed)
+	}
+	return names
+}
+
+// mistypedFlags returns the flags of cmd that differ from typed by the fewest typing errors. A name may have one error
+// for every four letters, and two at most.
+func mistypedFlags(cmd *cobra.Command, typed string) []string {
+	var names []string
+	for errs := 1; errs <= min(2, len(typed)/4) && len(names) == 0; errs++ {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && typo.Distance(f.Name, typed) == errs {
+				names = append(names, "--"+f.Name)
+			}
+		})
+	}
 	return names
 }

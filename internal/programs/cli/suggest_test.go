@@ -47,3 +47,17 @@ func TestSimilarFlagsWithAnotherSeparator(t *testing.T) {
 		}
 	}
 }
+
+func TestMistypedFlags(t *testing.T) {
+	cmd := &cobra.Command{}
+	for _, name := range []string{"durable", "all", "wait", "start-sequence"} {
+		cmd.Flags().Bool(name, false, "")
+	}
+	for typed, want := range map[string]string{
+		"durabel": "--durable", "wiat": "--wait", "alll": "--all", "strat-sequense": "--start-sequence", "a": "", "want-it": "",
+	} {
+		if got := strings.Join(similarFlags(cmd, typed), " "); got != want {
+			t.Errorf("--%s: %q, want %q", typed, got, want)
+		}
+	}
+}

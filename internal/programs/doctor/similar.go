@@ -5,6 +5,8 @@ package doctor
 import (
 	"fmt"
 	"strings"
+
+	"vigil/internal/typo"
 )
 
 // overlapLiterally reports whether a and b overlap and also have a token in common, at the same position
@@ -102,11 +104,11 @@ func isTypo(pattern, subject []string) bool {
 // their numbers are not misspelt.
 func misspelt(a, b string) bool {
 	letters := func(s string) string { return strings.Trim(s, "0123456789") }
-	const maxLength = 64 // limits the time of editDistance, which is quadratic
+	const maxLength = 64 // limits the time of typo.Distance, which is quadratic
 	if letters(a) == letters(b) || len(a) > maxLength || len(b) > maxLength {
 		return false
 	}
-	typos := editDistance(a, b)
+	typos := typo.Distance(a, b)
 	switch n := min(len(a), len(b)); {
 	case n >= 8:
 		return typos <= 2
@@ -124,32 +126,6 @@ func sameLetters(a, b string) bool {
 		count[b[i]]--
 	}
 	return count == [256]int{}
-}
-
-// editDistance returns the number of typing errors between a and b: the optimal string alignment
-// distance. Row i of the usual table has the distances between a[:i] and each beginning of b. Only the
-// last two rows are kept.
-func editDistance(a, b string) int {
-	beforePrevious, previous := make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range previous {
-		previous[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row := make([]int, len(b)+1)
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			replaceCost := 1
-			if a[i-1] == b[j-1] {
-				replaceCost = 0
-			}
-			row[j] = min(previous[j]+1, row[j-1]+1, previous[j-1]+replaceCost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] { // two letters in the wrong order
-				row[j] = min(row[j], beforePrevious[j-2]+1)
-			}
-		}
-		beforePrevious, previous = previous, row
-	}
-	return previous[len(b)]
 }
 
 // maxSimilar limits the number of similar subscriptions in a report.
