@@ -22,3 +22,14 @@ func (r *streamReader) logCreated(stream *jsapi.Stream, consumer *jsapi.Consumer
 		slog.String("consumer", consumer.Name),
 		slog.Uint64("first_sequence", first))
 }
+
+// logStarted logs which consumer the subscription reads from now on.
+func (r *streamReader) logStarted(consumer *jsapi.Consumer) {
+	if r.logger == nil {
+		return
+	}
+	r.logger.LogAttrs(r.ctx, slog.LevelDebug, "consumer started",
+		slog.String("subject", r.sub.subject),
+		slog.String("stream", r.StreamName()),
+		slog.String("consumer", consumer.Name))
+}

@@ -26,6 +26,8 @@ authorization { users: [
 	{user: writer, password: p, permissions: {publish: "orders.1", subscribe: "_INBOX.>"}}
 	{user: noinbox, password: p, permissions: {subscribe: "other"}}
 	{user: noack, password: p, permissions: {publish: "$JS.API.>"}}
+	{user: noinfo, password: p, permissions: {publish: {deny: "$JS.API.CONSUMER.INFO.>"}}}
+	{user: noupdate, password: p, permissions: {publish: {deny: "$JS.API.CONSUMER.CREATE.>"}}}
 ]}`
 
 // withOrders runs test at both servers, with the stream ORDERS. url is the flag for the server.
@@ -145,6 +147,7 @@ func TestPubAndSubNameTheRemedy(t *testing.T) {
 			"pub -J small x --count 0":    "is full",
 
 			"sub none --all":    `vigil stream add NAME --subjects "none"`,
+			"sub order.1 --all": "streams hold orders.>, s",
 			"sub --stream NONE": "vigil stream ls",
 			"sub some.* --all":  "with --stream ORDERS",
 			"sub > --all":       "choose one with --stream",
@@ -239,6 +242,7 @@ func TestWrongFlagsForStreams(t *testing.T) {
 	wantFailures(t, 2, "--server="+runBroker(t, "-p", "-1").url, map[string]string{
 		"pub -J s x --reply r":                "exclude each other",
 		"sub s --all --since 1m":              "--all and --since",
+		"sub s --durabel d":                   "did you mean --durable?",
 		"sub s --durable=":                    "want a name",
 		"sub s --durable a.b":                 `--durable "a.b"`,
 		"sub s --start-sequence 0":            "want 1 or more",

@@ -21,6 +21,9 @@ type feed struct {
 	subs []*subscriber.Subscription
 	out  sink
 	wait time.Duration // how long to wait for the next message; 0 is no limit
+	// checkEnd is called when the wait is over, and may be nil. A message that arrives meanwhile starts the wait again.
+	checkEnd func(context.Context) error
+	endErr   error // the result of checkEnd, when run has returned errIdle
 
 	// inUse has a value while a goroutine uses out. Unlike a mutex, a channel lets the virtual time of tests advance.
 	inUse chan struct{}
@@ -64,11 +67,41 @@ func (f *feed) run(ctx context.Context) error {
 			time.Sleep(flushDelay)
 			f.flush(end)
 		case <-timeout:
-			wait = 0 // drain only once
-			running.Go(func() { drainAll(ctx, f.subs) })
+			staysIdle := f.runCheckEnd(ctx)
+			if staysIdle {
+				wait = 0 // drain only once
+				running.Go(func() { drainAll(ctx, f.subs) })
+			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+	}
+}
+
+// runCheckEnd sets endErr. It returns false at once if a message arrives, so that the message is flushed in time.
+func (f *feed) runCheckEnd(ctx context.Context) (staysIdle bool) {
+	if f.checkEnd == nil {
+		return true
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	result := make(chan error, 1)
+	running.Go(func() { result <- f.checkEnd(ctx) })
+	select {
+	case f.endErr = <-result:
+		return true
+	case <-f.needsFlush:
+		f.requestFlush() // run has not seen it
+		return false
+	}
+}
+
+func (f *feed) requestFlush() {
+	select {
+	case f.needsFlush <- struct{}{}:
+	default:
 	}
 }
 
@@ -99,10 +132,7 @@ func (f *feed) print(ctx context.Context, m *subscriber.Msg, end context.CancelC
 	if ctx.Err() != nil {
 		return false
 	}
-	select {
-	case f.needsFlush <- struct{}{}: // first, so that the wait does not count the time for printing
-	default:
-	}
+	f.requestFlush() // first, so that the wait does not count the time for printing
 	err := f.out.print(ctx, m)
 	if err != nil {
 		end(err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -88,10 +89,12 @@ func startSub(t *testing.T, b *brokertest.Broker, f subFlags, cfg subscriber.Con
 	cfg.Name = "sub"
 	cfg.Dial = b.Dial
 	f.raw = true
+	log := newConsumerLog(f.subscription.replay, func(time.Time, string) {})
+	cfg.Logger = slog.New(log)
 	sub, err := subscriber.Connect(t.Context(), b.URL(), cfg)
 	testenv.Must(t, err)
 	return startCommand(t, &f.Flags, func(ctx context.Context) error {
-		return f.receive(ctx, sub, []string{"s"}, newPrinter(&f, newInterruptibleWriter(ctx, out), false))
+		return f.receive(ctx, sub, newLookup(sub, log, ""), []string{"s"}, newPrinter(&f, newInterruptibleWriter(ctx, out), false))
 	})
 }
 

@@ -39,7 +39,10 @@ func notStoredError(subj string, answer *publisher.JetStreamError) error {
 // optionsToFlags replaces the Go options that errors of package subscriber name.
 var optionsToFlags = strings.NewReplacer(
 	"Replay(FromStream(name))", "--stream",
+	"Replay(Durable(name)) or Replay(Workers(name))", "--durable",
 	"Replay(Durable(name))", "--durable",
+	" Durable or Workers ", " --durable ",
+	"set it to 1, or use Workers", "if the order matters, set it to 1 with 'nats consumer edit'",
 	`Replay(FromStream("`, "--stream ", `"))`, "",
 	" FromStream ", " --stream ",
 	"for Durable,", "for --durable,",

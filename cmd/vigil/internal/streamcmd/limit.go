@@ -27,7 +27,24 @@ func ageFlag(value *time.Duration) limitFlag[time.Duration] {
 	return limitFlag[time.Duration]{value, parseAge}
 }
 
-func sizeFlag(value *int64) limitFlag[int64] { return limitFlag[int64]{value, parseSize} }
+// sizeFlag also sets inNatsTool to the result of natsToolSize.
+func sizeFlag(value, inNatsTool *int64) limitFlag[int64] {
+	return limitFlag[int64]{value, func(text string) (int64, error) {
+		*inNatsTool = natsToolSize(text)
+		return parseSize(text)
+	}}
+}
+
+// natsToolSize returns the size that the nats tool reads in a text such as 1G: there, K is 1024. It returns 0 for a text
+// whose unit is not a single letter such as K.
+func natsToolSize(text string) int64 {
+	parts := quantity.FindStringSubmatch(text)
+	if parts == nil || len(parts[2]) != 1 {
+		return 0
+	}
+	size, _ := parseSize(text + "B")
+	return size
+}
 
 // Set implements pflag.Value. As in the nats tool, -1 and 0 mean no limit.
 func (f limitFlag[T]) Set(text string) (err error) {

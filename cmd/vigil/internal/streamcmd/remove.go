@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/internal/jsapi"
 	"vigil/internal/programs/cli"
 	"vigil/internal/units"
 	"vigil/publisher"
@@ -29,7 +30,8 @@ func removeCommand() *cobra.Command {
 		Aliases: []string{"delete"},
 		Short:   "Remove a stream with its messages and consumers",
 		Long: `Remove a stream with its messages and consumers. This cannot be undone, so the
-command asks first. Without a terminal, or with --json, it needs --force.`,
+command asks first, and names the server and the JetStream domain. Without a terminal,
+or with --json, it needs --force.`,
 		Args:    cobra.ExactArgs(1),
 		PreRunE: checkName,
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
@@ -59,14 +61,27 @@ func (f *removeFlags) run(cmd *cobra.Command, name string) error {
 // approve returns nil if the stream should be removed. It makes a request even with --force: a user who may not receive
 // replies would otherwise remove the stream, and see an error.
 func (f *removeFlags) approve(ctx context.Context, s server, name string) error {
-	info, err := s.info(ctx, name)
-	switch {
-	case f.force && !forbidsReplies(err): // a stream without a leader can be removed, too
+	if f.force {
+		isAny := func([]byte) bool { return true } // a stream without a leader can be removed, too
+		_, err := read[streamInfo](ctx, s, jsapi.StreamInfoOf(name), "", isAny)
+		if forbidsReplies(err) {
+			return err
+		}
 		return ctx.Err()
-	case err != nil:
+	}
+	info, err := s.info(ctx, name)
+	if err != nil {
 		return err
 	}
-	return confirm(ctx, info, os.Stdin, os.Stderr)
+	return confirm(ctx, info, placeOf(s.pub.Status().Server, s.findDomain(ctx)), os.Stdin, os.Stderr)
+}
+
+// placeOf describes where a stream is. Another server or domain can have a stream with the same name.
+func placeOf(server string, domain jsapi.Domain) string {
+	if domain == "" {
+		return "server " + server
+	}
+	return "server " + server + ", JetStream domain " + string(domain)
 }
 
 // forbidsReplies reports whether the server has refused the subscription for replies.
@@ -78,9 +93,9 @@ func forbidsReplies(err error) bool {
 var errDeclined = errors.New("the stream was not removed")
 
 // confirm asks whether to remove a stream. It returns nil only for a yes.
-func confirm(ctx context.Context, s streamInfo, in io.Reader, out io.Writer) error {
-	fmt.Fprintf(out, "Remove the stream %s with %s and %s? [y/N] ",
-		cell(s.Config.Name), units.Count(s.State.Messages, "message"), units.Count(s.State.Consumers, "consumer"))
+func confirm(ctx context.Context, s streamInfo, place string, in io.Reader, out io.Writer) error {
+	fmt.Fprintf(out, "Remove the stream %s with %s and %s (%s)? [y/N] ",
+		cell(s.Config.Name), units.Count(s.State.Messages, "message"), units.Count(s.State.Consumers, "consumer"), cell(place))
 	answers := make(chan string, 1)
 	// A read of standard input cannot be interrupted. So this goroutine may end only with the process.
 	go func() {

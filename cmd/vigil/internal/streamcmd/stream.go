@@ -26,7 +26,12 @@ nats tool.
 The user must be allowed to publish to $JS.API.STREAM.>, and for info also to
 $JS.API.CONSUMER.LIST.NAME. With --json, each object has the type stream, consumer or
 removed, and a limit of 0 is none. If a list is incomplete, for example because a
-server is down, ls and info print the rest and exit with 1.`,
+server is down, ls and info print the rest and exit with 1. While a cluster elects a
+leader, they repeat their requests until --timeout.
+
+--js-domain, or jetstream_domain in the context, selects the JetStream of another
+server, such as the hub of a leaf node. The subjects then begin with $JS.DOMAIN.API.
+A context with jetstream_api_prefix is refused.`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			return cli.Usagef("missing subcommand; use add, ls, info or rm, such as 'vigil stream ls'")
@@ -35,9 +40,6 @@ server is down, ls and info print the rest and exit with 1.`,
 	cmd.AddCommand(addCommand(), listCommand(), infoCommand(), removeCommand())
 	return cmd
 }
-
-// defaultTimeout is longer than the 9 s in which a cluster elects a leader.
-const defaultTimeout = 15 * time.Second
 
 // commonFlags are the flags of all subcommands.
 type commonFlags struct {
@@ -49,7 +51,7 @@ func (f *commonFlags) register(cmd *cobra.Command) {
 	f.Register(cmd)
 	f.RegisterJSON(cmd)
 	f.RegisterDomain(cmd)
-	cmd.Flags().Var(cli.Time(&f.timeout, defaultTimeout), "timeout", "how long to wait for an answer of JetStream")
+	cmd.Flags().Var(cli.Time(&f.timeout, connect.ElectionTimeout), "timeout", "how long to wait for an answer of JetStream")
 }
 
 // withServer connects, and calls do.
@@ -72,7 +74,7 @@ func (f *commonFlags) withServer(ctx context.Context, do func(server) error) err
 		return err
 	}
 	defer pub.Close()
-	err = do(server{pub: pub, timeout: f.timeout})
+	err = do(server{pub: pub, timeout: f.timeout, domain: conn.Domain})
 	return connect.ExplainPermission(conn.ExplainDomain(err, jsapi.ErrNoJetStream))
 }
 

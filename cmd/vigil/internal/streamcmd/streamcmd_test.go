@@ -38,7 +38,7 @@ func TestSizes(t *testing.T) {
 		"2TB": 2 << 40, "0.0001K": 1, "9223372036854775807": math.MaxInt64, "-1": unlimited, "0": unlimited,
 	} {
 		var got int64
-		if err := sizeFlag(&got).Set(text); err != nil || got != want {
+		if err := sizeFlag(&got, new(int64)).Set(text); err != nil || got != want {
 			t.Errorf("%q is %d, error %v; want %d", text, got, err, want)
 		}
 	}
@@ -103,7 +103,7 @@ func TestNamesCannotControlTheTerminal(t *testing.T) {
 
 func TestOnlyYesConfirms(t *testing.T) {
 	for input, want := range map[string]error{"y\n": nil, " Yes\r\n": nil, "\ny\n": errDeclined, "": errDeclined, "yesterday\n": errDeclined} {
-		if err := confirm(t.Context(), streamInfo{}, strings.NewReader(input), io.Discard); err != want {
+		if err := confirm(t.Context(), streamInfo{}, "", strings.NewReader(input), io.Discard); err != want {
 			t.Errorf("%q: %v, want %v", input, err, want)
 		}
 	}
@@ -111,7 +111,31 @@ func TestOnlyYesConfirms(t *testing.T) {
 	defer keyboard.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := confirm(ctx, streamInfo{}, silent, io.Discard); err != context.Canceled {
+	if err := confirm(ctx, streamInfo{}, "", silent, io.Discard); err != context.Canceled {
 		t.Errorf("after Ctrl-C: %v", err)
+	}
+}
+
+func TestQuestionNamesThePlace(t *testing.T) {
+	var out strings.Builder
+	_ = confirm(t.Context(), named("S")[0], placeOf("nats://leaf:4222", "hub"), strings.NewReader(""), &out)
+	const want = "Remove the stream S with 0 messages and 0 consumers (server nats://leaf:4222, JetStream domain hub)? [y/N] "
+	if out.String() != want {
+		t.Errorf("asked %q", out.String())
+	}
+}
+
+func TestSignsOfAnElection(t *testing.T) {
+	for answer, want := range map[string]bool{
+		`{"total":1,"streams":[{}]}`:               true,
+		`{"error":{"code":404,"err_code":10059}}`:  true,
+		`{"error":{"code":503,"err_code":10039}}`:  true,
+		`{"error":{"code":503,"err_code":10008}}`:  false,
+		`{"total":1,"missing":["S"]}`:              false,
+		`{"cluster":{"replicas":[{"name":"n2"}]}}`: false,
+	} {
+		if isSettled([]byte(answer)) != want {
+			t.Errorf("%s: want %t", answer, want)
+		}
 	}
 }

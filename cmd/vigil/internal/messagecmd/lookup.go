@@ -1,0 +1,140 @@
+package messagecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/jsapi"
+	"vigil/internal/typo"
+	"vigil/internal/units"
+	"vigil/internal/wait"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// lookup makes the requests of vigil sub to the JetStream API, on the connection of its subscriber.
+type lookup struct {
+	sub       *subscriber.Subscriber
+	publisher func() (*publisher.Publisher, error) // ends with sub
+	domain    jsapi.Domain
+	log       *consumerLog
+}
+
+func newLookup(sub *subscriber.Subscriber, log *consumerLog, domain jsapi.Domain) *lookup {
+	share := sync.OnceValues(func() (*publisher.Publisher, error) { return publisher.From(sub) })
+	return &lookup{sub: sub, publisher: share, domain: domain, log: log}
+}
+
+// streamSubjects is the part of the response to jsapi.StreamList that has the subjects.
+type streamSubjects struct {
+	Streams []jsapi.Stream `json:"streams"`
+}
+
+func lookUp[Response jsapi.Consumer | streamSubjects](ctx context.Context, l *lookup, subject string) (r Response, err error) {
+	pub, err := l.publisher()
+	if err != nil {
+		return r, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, connect.ElectionTimeout)
+	defer cancel()
+	answer, err := connect.ReadAPI(ctx, pub, l.domain.Address(subject), nil, jsapi.IsServed)
+	switch {
+	case err != nil:
+		return r, err
+	case jsapi.IsLeaderless(answer):
+		return r, errors.New("it has no leader")
+	}
+	err = jsapi.Decode(answer, &r)
+	return r, err
+}
+
+// secondLookAfter is the time in which a server handles the last acks, and delivers a message that it has just stored.
+const secondLookAfter = 250 * time.Millisecond
+
+// checkNoBacklog returns an error unless JetStream confirms that the consumers have no messages left.
+func (l *lookup) checkNoBacklog(ctx context.Context) error {
+	err := l.checkConsumers(ctx)
+	if !errors.Is(err, errBacklog) {
+		return err
+	}
+	_ = wait.For(ctx, secondLookAfter) // the next request returns the error of ctx
+	return l.checkConsumers(ctx)
+}
+
+var errBacklog = errors.New("run the command again, or use a longer --wait")
+
+func (l *lookup) checkConsumers(ctx context.Context) error {
+	report := l.sub.Report()
+	consumers := l.log.consumers()
+	switch {
+	case l.sub.Status().State == subscriber.StateReconnecting:
+		return errNoConnection
+	case report.ReplayErr != nil:
+		return fmt.Errorf("the stream cannot be read: %v", explainReplay(report.ReplayErr))
+	case len(consumers) == 0:
+		return errors.New("the command has no consumer yet")
+	}
+	for _, name := range consumers {
+		c, err := lookUp[jsapi.Consumer](ctx, l, jsapi.ConsumerInfoOf(name.stream, name.consumer))
+		_, isRefused := errors.AsType[*publisher.PermissionError](err)
+		switch {
+		case isRefused: // only --durable needs this permission, and only its consumer holds messages back
+		case errors.Is(err, context.DeadlineExceeded):
+			return fmt.Errorf("the consumer %s does not answer", name.consumer)
+		case err != nil:
+			return fmt.Errorf("the state of the consumer %s is unknown: %v", name.consumer, err)
+		case c.NumPending > 0 || c.Unacked > 0:
+			return backlogError(&c)
+		}
+	}
+	return nil
+}
+
+// backlogError describes the messages that a consumer has left.
+func backlogError(c *jsapi.Consumer) error {
+	text := fmt.Sprintf("the consumer %s still has %s", c.Name, units.Count(c.NumPending+uint64(c.Unacked), "message"))
+	if c.Unacked > 0 {
+		text += fmt.Sprintf(", and waits up to %v for an ack from another run", c.Config.AckWait)
+	}
+	return fmt.Errorf("%s; %w", text, errBacklog)
+}
+
+// addHeldSubjects adds the subjects that streams hold to the error for a subject without a stream. It returns other errors
+// unchanged. The user may have mistyped one of these subjects.
+func (l *lookup) addHeldSubjects(ctx context.Context, err error, typed string) error {
+	if !errors.Is(err, subscriber.ErrNoStream) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	page, _ := lookUp[streamSubjects](ctx, l, jsapi.StreamList) // err is useful without the list, too
+	var held []string
+	for _, stream := range page.Streams {
+		held = append(held, stream.Config.Subjects...)
+	}
+	if len(held) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w; or correct the subject: streams hold %s", err, listNearest(held, typed))
+}
+
+// listNearest lists the subjects that are most similar to typed. It changes their order in subjects.
+func listNearest(subjects []string, typed string) string {
+	const maxShown = 5
+	distance := make(map[string]int)
+	for _, s := range subjects {
+		distance[s] = typo.Distance(s, typed)
+	}
+	slices.SortFunc(subjects, func(a, b string) int { return cmp.Or(distance[a]-distance[b], cmp.Compare(a, b)) })
+	if len(subjects) > maxShown {
+		return strings.Join(subjects[:maxShown], ", ") + " and others ('vigil stream ls' lists them)"
+	}
+	return strings.Join(subjects, ", ")
+}
