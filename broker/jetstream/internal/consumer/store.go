@@ -64,6 +64,7 @@ func (c *State) Save() {
 			c.env.Messages.AddChange(c.stored, c.changes, c.urgent)
 		}
 	}
+	c.dropCommittedSavepoints()
 	c.changes, c.delays, c.urgent, c.cleared = c.changes[:0], c.delays[:0], false, false
 }
 

@@ -1,0 +1,31 @@
+package store
+
+// CommitPoint is a place in the series of a store's commits. It stays valid after the store has failed or was closed.
+// The zero value is reached.
+type CommitPoint struct {
+	store   *Store
+	batches uint64
+}
+
+// Reached reports whether all commits up to this point have succeeded.
+func (p CommitPoint) Reached() bool {
+	return p.store == nil || p.store.committedBatches.Load() >= p.batches
+}
+
+// NextCommit returns the point after the commit of a change that is made now.
+func (st *Stream) NextCommit() CommitPoint {
+	s := st.store
+	if s.cfg.Volatile {
+		return CommitPoint{}
+	}
+	return CommitPoint{s, s.takenBatches + 1}
+}
+
+// CommitOfRemovals returns a point at which all earlier removals of messages are committed.
+func (st *Stream) CommitOfRemovals() CommitPoint {
+	s := st.store
+	if s.staged.isUrgent || st.cleanupQueued { // each removal causes one of the two
+		return st.NextCommit()
+	}
+	return CommitPoint{s, s.takenBatches}
+}
