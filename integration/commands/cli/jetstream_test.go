@@ -34,7 +34,7 @@ func TestBrokerKeepsStreams(t *testing.T) {
 		if err := r.cmd.Process.Signal(stopSignals[0]); err != nil {
 			t.Fatal(err)
 		}
-		r.wantStopped(t, "")
+		r.wantStopped(t, "vigil: JetStream is on: found "+[]string{"0 streams", "1 stream"}[i]+" in "+dir+"\n")
 	}
 	js := streamsOf(t, runBroker(t, "-p", "-1").url)
 	defer js.Conn().Close()
@@ -72,7 +72,7 @@ func TestBrokerReportsDamage(t *testing.T) {
 	if err := r.cmd.Process.Signal(stopSignals[0]); err != nil {
 		t.Fatal(err)
 	}
-	r.wantStopped(t, "")
+	r.wantStopped(t, "vigil: JetStream is on: found 0 streams in "+dir+"\n")
 	journals, err := filepath.Glob(filepath.Join(dir, "vigil-store", "journal", "0*"))
 	if err != nil || len(journals) != 1 {
 		t.Fatalf("journals %v: %v", journals, err)
