@@ -1,7 +1,11 @@
 package jetstream_test
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -48,6 +52,34 @@ func TestFullDisk(t *testing.T) {
 			if got := jetstream.Ask(t, nc, "memory"); got["error"] != nil {
 				t.Errorf("with %d bytes free, storing in memory: %v", step.free, got)
 			}
+		}
+	})
+}
+
+// A purge frees the files at once if the disk is full, also before any message was refused.
+func TestPurgeFreesFilesOnFullDisk(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const mb = 1 << 20
+		dir := t.TempDir()
+		streams := jetstream.New(jetstream.Config{Dir: dir})
+		var free atomic.Int64
+		free.Store(100 * mb)
+		jetstream.SetDiskSpace(streams, func(string) vfs.Space { return vfs.Space{Free: free.Load(), Size: 200 * mb} })
+		b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{Participants: []broker.Participant{streams}}})
+		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", nats.InProcessServer(b)))
+		defer nc.Close()
+		jetstream.Ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S"}`)
+		jetstream.Ask(t, nc, "S "+strings.Repeat("x", mb/2))
+		segment := filepath.Join(dir, "vigil-store", "streams", "1", "0")
+		_, err := os.Stat(segment)
+		testenv.Must(t, err)
+
+		free.Store(0)
+		time.Sleep(jetstream.MaxMeasurementAge)
+		answer := jetstream.Ask(t, nc, "$JS.API.STREAM.PURGE.S")
+		_, err = os.Stat(segment)
+		if !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the file of the message is not removed (%v) after the answer %v", err, answer)
 		}
 	})
 }

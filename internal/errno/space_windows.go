@@ -1,0 +1,9 @@
+package errno
+
+import "syscall"
+
+var diskFull = []syscall.Errno{
+	39,   // ERROR_HANDLE_DISK_FULL
+	112,  // ERROR_DISK_FULL
+	1295, // ERROR_DISK_QUOTA_EXCEEDED
+}
