@@ -44,6 +44,13 @@ func (cl *Client) HasPeers() bool {
 	return cl.limits.hasPeers
 }
 
+// ServerDomain returns the JetStream domain of the server that was used last. It is empty if the server has none.
+func (cl *Client) ServerDomain() string {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.limits.domain
+}
+
 // Stats returns the counts since Connect.
 func (cl *Client) Stats() connection.Stats {
 	n := &cl.counters
