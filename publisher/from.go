@@ -24,7 +24,7 @@ import (
 // The Publisher has the default Config. For other settings, such as Confirmed or NeedReceiver, use Connect.
 func From(sub Subscriber) (*Publisher, error) {
 	p := &Publisher{subscriber: sub}
-	p.ids.init()
+	p.init()
 	shared, err := client.Share(sub, p.onRefused)
 	if err != nil {
 		return nil, fmt.Errorf("publisher: from: %w", err)

@@ -1,6 +1,7 @@
 package publisher
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"sync/atomic"
@@ -19,7 +20,7 @@ const idHeader = "Nats-Msg-Id"
 //	hhhhhhhh-rrrr-8rrr-8000-0000llllllll
 //
 // h and l are the halves of a counter, so a new ID costs one addition and 16 hex digits. r and the first value of h are
-// random. The fixed digits must stay: DropRepeats uses them to distinguish these IDs from those of the program.
+// random. The fixed digits must stay: wire.IsGeneratedID uses them to distinguish these IDs from those of the program.
 type ids struct {
 	block []byte // a header block with an ID; appendBlock replaces the counter in it; fixed after init
 	count atomic.Uint64
@@ -63,4 +64,29 @@ func (i *ids) appendLine(dst []byte) []byte {
 func (i *ids) text() string {
 	var buf [blockSize]byte
 	return string(i.appendBlock(buf[:0])[idOffset : blockSize-len("\r\n\r\n")])
+}
+
+// forStore returns the ID with which StoreMsg sends a message that has the ID given, or none.
+func (i *ids) forStore(given, subject string) string {
+	switch {
+	case given == "":
+		return i.text()
+	case wire.IsGeneratedID(given): // the message is forwarded, and the stream may have the original
+		return deriveID(given, subject)
+	}
+	return given
+}
+
+// deriveID returns an ID of the generated form that depends only on id and subject. It has 92 bits of their hash.
+// The result must never change: programs of two releases may forward the same message.
+func deriveID(id, subject string) string {
+	sum := sha256.Sum256([]byte(id + subject)) // id has a fixed length
+	digits := hex.EncodeToString(sum[:])
+	derived := []byte(wire.GeneratedIDForm)
+	for i, c := range derived {
+		if c == 'x' {
+			derived[i] = digits[i]
+		}
+	}
+	return string(derived)
 }

@@ -17,7 +17,7 @@ func (t *msgTracker) takeUnanswered(finished int64) (first []*trackedMsg) {
 	var newest uint64 // of those that the client will not send by itself
 	for m := range t.pending() {
 		isInPublish := m.sendNumber == 0 && t.sent[m.number] == m // it waits for space, and may still fail
-		if isInPublish || t.streamOf(m.subject) == "" {
+		if isInPublish || t.isHeld(m) || !t.streams.holds(m.subject) {
 			continue
 		}
 		first = append(first, m)
@@ -28,6 +28,7 @@ func (t *msgTracker) takeUnanswered(finished int64) (first []*trackedMsg) {
 	// After a retry, the client's queue can have a copy of an older message. The stream drops that copy.
 	first = slices.DeleteFunc(first, func(m *trackedMsg) bool { return m.number > newest })
 	slices.SortFunc(first, byNumber)
+	first = t.withinWindow(first)
 
 	t.shiftSendNumbers(finished, int64(len(first)))
 	for i, m := range first {
@@ -36,8 +37,12 @@ func (t *msgTracker) takeUnanswered(finished int64) (first []*trackedMsg) {
 		t.sent[m.number] = m
 	}
 	for subj, q := range t.retries {
+		waiting := len(q.messages)
 		q.messages = slices.DeleteFunc(q.messages, func(m *trackedMsg) bool { return t.sent[m.number] == m })
-		if len(q.messages) == 0 && t.streamOf(subj) != "" {
+		if len(q.messages) < waiting { // the rest follows through the window
+			q.trial, q.sendsAll = nil, true
+		}
+		if len(q.messages) == 0 && t.streams.holds(subj) {
 			delete(t.retries, subj)
 		}
 	}
@@ -48,6 +53,11 @@ func (t *msgTracker) takeUnanswered(finished int64) (first []*trackedMsg) {
 func (t *msgTracker) pending() iter.Seq[*trackedMsg] {
 	return func(yield func(*trackedMsg) bool) {
 		for _, m := range t.sent {
+			if !yield(m) {
+				return
+			}
+		}
+		for _, m := range t.held {
 			if !yield(m) {
 				return
 			}
@@ -91,12 +101,4 @@ func (t *msgTracker) recordLosses(losses int64) {
 	for _, m := range t.sent {
 		m.confirmedAt = time.Time{}
 	}
-}
-
-// streamSubjects returns the subjects of all known streams.
-func (t *msgTracker) streamSubjects() (all []string) {
-	for _, subjects := range t.streams {
-		all = append(all, subjects...)
-	}
-	return all
 }

@@ -40,8 +40,8 @@ func (w *world) deliver(t *msgTracker, s *trackedMsg) {
 			w.stored = append(w.stored, s.number)
 		}
 		if w.rng.IntN(10) > 0 { // else the answer is lost
-			if name := t.streamAnswered(s.number, &jsapi.Stored{Stream: "S", Seq: 1}, w.now); name != "" {
-				t.setSubjects(name, []string{"stored.*"})
+			for _, id := range t.streamAnswered(s.number, &jsapi.Stored{Stream: "S", Seq: 1}, w.now) {
+				t.streams.setListed(id, []string{"stored.*"})
 			}
 		}
 	case w.listens[s.subject]:
@@ -57,13 +57,13 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 	for seed := range uint64(60) {
 		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1000, 0), heard: make(map[string][]uint64),
 			listens: make(map[string]bool), ids: make(map[uint64]bool), isStream: func(s string) bool { return s[:3] == "sto" }}
-		r := newMsgTracker(true)
+		r := newMsgTracker(true, new(knownStreams))
 		sent := make(map[string][]uint64)
 		results := 0
 		step := func() {
 			w.now = w.now.Add(time.Duration(w.rng.IntN(100)) * time.Millisecond)
-			for _, name := range r.expire(w.now) {
-				r.setSubjects(name, []string{"stored.*"})
+			for _, id := range r.expire(w.now) {
+				r.streams.setListed(id, []string{"stored.*"})
 			}
 			for _, s := range r.takeRetries(w.now, w.finished) {
 				if s.sendNumber > w.finished {
@@ -97,7 +97,7 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 			}
 		}
 		publish("stored.0") // that a stream answers is known from its first answer on
-		for !slices.Contains(w.stored, 1) || r.streamOf("stored.0") == "" {
+		for !slices.Contains(w.stored, 1) || !r.streams.holds("stored.0") {
 			publish("stored.0")
 		}
 		for range 200 {
@@ -139,10 +139,10 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 // Without Confirmed, lost messages are reported once and in order, and so are those that a stream refuses.
 func TestLostMessagesAreReported(t *testing.T) {
 	now := time.Unix(1000, 0)
-	r := newMsgTracker(false)
+	r := newMsgTracker(false, new(knownStreams))
 	var results []error
-	for n := range int64(4) {
-		r.add(&trackedMsg{subject: "orders", sendNumber: n + 1, done: func(err error) { results = append(results, err) }})
+	for n, subj := range []string{"orders", "orders", "orders", "stored"} {
+		r.add(&trackedMsg{subject: subj, sendNumber: int64(n + 1), done: func(err error) { results = append(results, err) }})
 	}
 	full := &jsapi.Error{Code: 503, ErrCode: 10077, Description: "maximum messages exceeded"}
 	r.streamAnswered(4, &jsapi.Stored{Stream: "S", Error: full}, now)
@@ -171,7 +171,7 @@ func TestLostMessagesAreReported(t *testing.T) {
 func TestTrackerCountsMessagesOfTheConnection(t *testing.T) {
 	for _, repeats := range []bool{false, true} {
 		now := time.Unix(1000, 0)
-		r := newMsgTracker(repeats)
+		r := newMsgTracker(repeats, new(knownStreams))
 		r.add(&trackedMsg{subject: "orders", sendNumber: 1, done: func(error) {}})
 		r.noResponders(1, now)
 		if _, ok := r.startBarrier(0); !ok {
@@ -197,7 +197,7 @@ func TestTrackerCountsMessagesOfTheConnection(t *testing.T) {
 
 // If a message is published while the client closes, two goroutines may report its end. The caller gets one result.
 func TestTrackerReportsEachResultOnce(t *testing.T) {
-	r := newMsgTracker(true)
+	r := newMsgTracker(true, new(knownStreams))
 	var results []error
 	s := &trackedMsg{subject: "orders", done: func(err error) { results = append(results, err) }}
 	r.add(s)
@@ -211,7 +211,7 @@ func TestTrackerReportsEachResultOnce(t *testing.T) {
 // If a message was received while it is sent again, it counts as received, whatever the result of the second attempt
 // is.
 func TestReceivedIsNotFailed(t *testing.T) {
-	r := newMsgTracker(true)
+	r := newMsgTracker(true, new(knownStreams))
 	told := 0
 	s := &trackedMsg{subject: "orders", sendNumber: 1, done: func(error) { told++ }}
 	r.add(s)
@@ -229,14 +229,14 @@ func TestReceivedIsNotFailed(t *testing.T) {
 // are not known. The next message then counts as received when the stream has acknowledged it, not when the broker has
 // confirmed it.
 func TestStreamIsKnownByItsAnswer(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true)
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
 	publish := func(taken int64) (received *bool) {
 		received = new(bool)
 		r.add(&trackedMsg{subject: "orders", sendNumber: taken, done: func(err error) { *received = err == nil }})
 		return received
 	}
 	first := publish(1)
-	if ask := r.streamAnswered(1, &jsapi.Stored{Stream: "S", Seq: 1}, now); ask != "S" || !*first {
+	if ask := r.streamAnswered(1, &jsapi.Stored{Stream: "S", Seq: 1}, now); len(ask) != 1 || !*first {
 		t.Fatalf("stored: %v, and a request to stream %q", *first, ask)
 	}
 	second := publish(2)
@@ -253,7 +253,7 @@ func TestStreamIsKnownByItsAnswer(t *testing.T) {
 
 // Events have a minimum distance, so the first retry can come before the report.
 func TestMessageIsReportedDuringItsRetry(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true)
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
 	m := &trackedMsg{subject: "orders", sendNumber: 1}
 	r.add(m)
 	r.noResponders(m.number, now)

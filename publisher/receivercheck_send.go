@@ -69,16 +69,12 @@ func (c *receiverCheck) publish(ctx context.Context, subject string, header, dat
 	if c.refusal != nil && c.refusalConn >= c.p.client.Stats().Connections { // a refusal on an earlier connection does not count
 		return nil, c.refusal
 	}
-	for {
-		kept := c.tracker.bytes + c.storedBytes
-		if kept == 0 || kept+m.size() <= c.maxBytes { // one message always fits, however large it is
-			break
-		}
+	for c.mustWait(m) {
 		if err := c.awaitChange(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if !c.tracker.add(m) { // earlier messages to the subject had no receiver; resend sends m after them
+	if !c.tracker.add(m) { // resend sends m after the earlier messages
 		return result, nil
 	}
 	if err := c.send(ctx, m); err != nil {
@@ -86,6 +82,16 @@ func (c *receiverCheck) publish(ctx context.Context, subject string, header, dat
 		return nil, err
 	}
 	return result, nil
+}
+
+// mustWait reports whether publish must wait before it adds m. The caller holds mu.
+func (c *receiverCheck) mustWait(m *trackedMsg) bool {
+	kept := c.tracker.bytes + c.storedBytes
+	if kept > 0 && kept+m.size() > c.maxBytes { // one message always fits, however large it is
+		return true
+	}
+	// In an outage, the tracker holds the message. With a connection, Flush would then return before it is sent.
+	return (c.isResending || c.tracker.isWindowFull(m.subject)) && c.p.client.Connected()
 }
 
 // send passes a message to the client, and waits if its send queue is full. The caller holds mu, so that sendNumber is
@@ -119,7 +125,7 @@ func (c *receiverCheck) replyOf(m *trackedMsg) string {
 func (c *receiverCheck) requeue(cl client.Queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cl.SetStreamSubjects(c.tracker.streamSubjects())
+	cl.SetStreamSubjects(c.p.streams.subjects())
 	if !c.tracker.resends {
 		return
 	}

@@ -1,6 +1,9 @@
 package publisher
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // answer is the result of a request: a reply or an error.
 type answer struct {
@@ -61,6 +64,13 @@ func (q *replyQueue) take() (a answer, ok, overflowed bool) {
 	}
 	q.bytes -= a.size
 	return a, true, false
+}
+
+// hasAny reports whether match returns true for a queued reply.
+func (q *replyQueue) hasAny(match func(answer) bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.ContainsFunc(q.queued, match)
 }
 
 // signal puts a token into ch, which has a buffer of one. If there is a token already, it does nothing.

@@ -31,3 +31,46 @@ func FuzzParseStored(f *testing.F) {
 	f.Add([]byte(`{"stream":"A","domain":"hub","seq":1,"duplicate":true}`))
 	f.Fuzz(checkLikeJSON)
 }
+
+func TestOnlyAnAckWithASequenceProvesStorage(t *testing.T) {
+	for answer, want := range map[string]string{
+		usualAnswer: "stored",
+		`{"stream":"A", "domain":"hub", "seq":1,"duplicate": true}`:    "stored",
+		`{"stream":"A", "seq":0,"duplicate": true}`:                    "temporary",
+		`{"error":{"code":429,"err_code":10167},"stream":"A","seq":0}`: "temporary",
+		`{"error":{"code":503},"stream":"A","seq":0}`:                  "temporary",
+		`{"error":{"code":400,"err_code":10071},"stream":"A","seq":0}`: "final",
+		`{"error":{"code":400,"err_code":10002}}`:                      "final",
+		`{"stream":"video"}`:     "foreign",
+		`{"seq":1}`:              "foreign",
+		`{"error":{"code":500}}`: "foreign",
+		`ok`:                     "foreign",
+	} {
+		s, ok := ParseStored([]byte(answer))
+		got := "final"
+		switch {
+		case !ok:
+			got = "foreign"
+		case s.Error == nil:
+			got = "stored"
+		case IsTemporary(s.Error):
+			got = "temporary"
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", answer, got, want)
+		}
+	}
+}
+
+func TestSubjectsHint(t *testing.T) {
+	for list, want := range map[string]string{
+		``:               "",
+		`{"streams":[]}`: "",
+		`{"streams":[{"config":{"subjects":["a"]}},{"config":{"subjects":["orders.>"]}}]}`: `; streams hold "orders.>", "a"`,
+		`{"streams":[{"config":{"subjects":["a","b","c","d","e","o"]}}]}`:                  `; streams hold "o", "a", "b", "c", "d" and more, see 'vigil stream ls'`,
+	} {
+		if got := SubjectsHint([]byte(list), "order.new"); got != want {
+			t.Errorf("%s: got %q, want %q", list, got, want)
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package jsapi
+
+//vigil:pure
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// maxHinted limits the subjects in the result of SubjectsHint.
+const maxHinted = 5
+
+// SubjectsHint returns the end of an error text for a subject that no stream holds, such as `; streams hold "orders.>"`.
+// list is the answer to StreamList. The subjects that begin like subj come first. Without subjects, the result is empty.
+func SubjectsHint(list []byte, subj string) string {
+	var page struct {
+		Streams []Stream `json:"streams"`
+	}
+	if Decode(list, &page) != nil {
+		return ""
+	}
+	var held []string
+	for _, s := range page.Streams {
+		held = append(held, s.Config.Subjects...)
+	}
+	if len(held) == 0 {
+		return ""
+	}
+	slices.SortFunc(held, func(a, b string) int {
+		return cmp.Or(commonPrefixLen(b, subj)-commonPrefixLen(a, subj), strings.Compare(a, b))
+	})
+	var quoted []string
+	for _, s := range held[:min(len(held), maxHinted)] {
+		quoted = append(quoted, fmt.Sprintf("%.100q", s))
+	}
+	hint := "; streams hold " + strings.Join(quoted, ", ")
+	if len(held) > maxHinted {
+		hint += " and more, see 'vigil stream ls'"
+	}
+	return hint
+}
+
+func commonPrefixLen(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}

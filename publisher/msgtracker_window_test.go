@@ -1,0 +1,100 @@
+package publisher
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"vigil/internal/jsapi"
+)
+
+// However a backlog has come about, it is sent in order, and never more than the window at once.
+func TestBacklogKeepsTheWindow(t *testing.T) {
+	const all = 3 * maxInFlight
+	for _, tc := range []struct{ hasFailed, reconnects bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
+		now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+		r.streams.setListed(streamID{name: "S"}, []string{"orders"})
+		var inFlight []*trackedMsg
+		for n := range all {
+			m := &trackedMsg{subject: "orders", done: func(error) {}}
+			mustSend := r.add(m)
+			if mustSend {
+				m.sendNumber = int64(n + 1)
+				inFlight = append(inFlight, m)
+			}
+			if tc.hasFailed && n == 0 {
+				r.noResponders(1, now)
+				inFlight = nil
+			}
+		}
+		if tc.reconnects {
+			inFlight = r.takeUnanswered(all)
+		}
+		next := uint64(1)
+		for range 10 {
+			if len(inFlight) > maxInFlight {
+				t.Fatalf("%+v: %d messages are in flight", tc, len(inFlight))
+			}
+			for _, m := range inFlight {
+				if m.number != next {
+					t.Fatalf("%+v: message %d is sent, want %d", tc, m.number, next)
+				}
+				r.streamAnswered(m.number, &jsapi.Stored{Stream: "S", Seq: next}, now)
+				next++
+			}
+			now = now.Add(maxRetryWait)
+			inFlight = r.takeRetries(now, 2*all)
+		}
+		if next != all+1 || !r.isIdle() {
+			t.Errorf("%+v: %d messages are stored; idle: %v", tc, next-1, r.isIdle())
+		}
+	}
+}
+
+func TestAckWithoutASequenceKeepsTheRefusal(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	m := &trackedMsg{subject: "orders", sendNumber: 1}
+	r.add(m)
+	full := &jsapi.Error{Code: 503, ErrCode: 10077, Description: "maximum messages exceeded"}
+	r.streamAnswered(1, &jsapi.Stored{Stream: "S", Error: full}, now)
+	r.takeRetries(now.Add(minRetryWait), 1)
+	ack, _ := jsapi.ParseStored([]byte(`{"stream":"S", "seq":0,"duplicate": true}`))
+	r.streamAnswered(1, &ack, now)
+	if r.isIdle() || m.err != full {
+		t.Errorf("idle: %v; the reason is %v", r.isIdle(), m.err)
+	}
+}
+
+func TestReasonFollowsTheStream(t *testing.T) {
+	now, r, id := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams)), streamID{name: "S"}
+	r.streams.setListed(id, []string{"orders"})
+	r.add(&trackedMsg{subject: "orders", sendNumber: 1})
+	wantReason := func(want error) {
+		t.Helper()
+		groups := r.takeDelayed()
+		if len(groups) != 1 || !errors.Is(groups[0][0].err, ErrNoReceiver) || groups[0][0].err.Error() != want.Error() {
+			t.Fatalf("reported %v, want %v", groups, want)
+		}
+	}
+	r.noResponders(1, now)
+	wantReason(jsapi.ErrAway)
+	r.streams.setListed(id, nil)
+	r.markStreamsGone()
+	wantReason(ErrNoStream)
+}
+
+func TestRefusalShowsTheStream(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	r.add(&trackedMsg{subject: "orders", sendNumber: 1, done: func(error) {}})
+	r.streamAnswered(1, &jsapi.Stored{Stream: "S", Error: &jsapi.Error{Code: 429, ErrCode: 10167}}, now)
+	r.takeRetries(now.Add(minRetryWait), 1)
+	barrier, _ := r.startBarrier(1)
+	r.barrierDone(barrier, now)
+	if len(r.sent) == 0 {
+		t.Fatal("a PONG has ended a message that the stream had refused")
+	}
+	r.streamAnswered(1, &jsapi.Stored{Stream: "S", Domain: "hub", Seq: 1}, now)
+	if got := r.streams.holders("orders"); len(got) != 1 || got[0].domain != "hub" {
+		t.Errorf("the subject is held by %v", got)
+	}
+}
