@@ -251,3 +251,30 @@ func TestWrongFlagsForStreams(t *testing.T) {
 		"sub s --durable d --report-subjects": "exclude each other",
 	})
 }
+
+func TestPubReportsWhatIsStored(t *testing.T) {
+	withOrders(t, func(t *testing.T, url string, _ jetstream.JetStream) {
+		withIDs := []string{"pub", url, "orders.1", "x", "-J", "-H", "Nats-Msg-Id:{n}"}
+		if _, got := run(t, 0, append(withIDs, "--count=2")...); !strings.Contains(got, "stored 2 messages") || strings.Contains(got, "duplicate") {
+			t.Errorf("new IDs: printed %q", got)
+		}
+		if _, got := run(t, 0, append(withIDs, "--count=3")...); strings.Contains(got, "stored") || !strings.Contains(got, "2 duplicates") {
+			t.Errorf("known IDs: printed %q", got)
+		}
+		wantFailures(t, 1, url, map[string]string{"pub -J order.1 x": `streams hold "orders.>", "some.1"`})
+		if runtime.GOOS == "windows" {
+			return // a process cannot send Ctrl-C
+		}
+
+		stdin, input, err := os.Pipe()
+		testenv.Must(t, err)
+		defer stdin.Close()
+		defer input.Close()
+		pub := startWith(t, nil, nil, stdin, "pub", url, "some.1", "-", "-J")
+		testenv.MustGet[int](t)(io.WriteString(input, numberedLines(1, 3)))
+		run(t, 0, "sub", url, "some.1", "--stream=ORDERS", "--all", "--count=3")
+		testenv.Must(t, pub.cmd.Process.Signal(os.Interrupt))
+		pub.wantStatus(t, 130)
+		pub.stderr.awaitText(t, "stored 3 of 3 messages")
+	})
+}
