@@ -31,7 +31,8 @@ func (s *session) awaitStop() {
 		return
 	}
 	s.wasOpenAtStop.Store(!liveness.HasPeerClosed(s.client.Conn))
-	if isLoggedIn := s.loggingIn.Err() != nil; isLoggedIn {
+	if s.isLoggedIn.Load() {
+		<-s.loggingIn.Done() // the PONG of the login must precede the proxy's PINGs
 		s.awaitBacklog()
 		s.flushClient()
 		s.unsubscribe()
