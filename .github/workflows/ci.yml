@@ -18,7 +18,8 @@ jobs:
           fetch-depth: 0 # the check of the API needs earlier commits
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: "1.26.x" # go.mod would select 1.26.0, which is too old for packaging/go.mod
+          check-latest: true
           cache: false # as root, .ci/run has caches of its own
       - name: Allow network namespaces to ordinary users
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
@@ -36,6 +37,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: "1.26.x"
+          check-latest: true
       - name: Run the quick tests
         run: go test -count=1 ./...
