@@ -62,7 +62,8 @@ activity and run. It has the keys of "vigil-lab --json", and these:
 
 Exit status: 0 if Vigil's subscriber, with its defaults and at two servers (vigil-redundant),
 behaved as documented in every case, 1 if not or if a run failed, 2 for a wrong command line,
-130 if interrupted. If interrupted, the lab still writes the results so far.`
+130 if interrupted. If interrupted, the lab still writes the results so far, and the
+report has the number of trials that did not finish.`
 
 // matrixFlags are the flags of vigil-lab matrix.
 type matrixFlags struct {
@@ -225,6 +226,9 @@ func (f *matrixFlags) write(out io.Writer, findings matrix.Findings) error {
 		}
 		for _, s := range findings.Skipped {
 			fmt.Fprintln(os.Stderr, "skipped:", s)
+		}
+		if warning := findings.Interruption(); warning != "" {
+			fmt.Fprintln(os.Stderr, warning)
 		}
 	}
 	matrix.WriteTables(out, findings, cli.Width(os.Stdout))

@@ -53,12 +53,16 @@ func (d *dispatcher) run(ctx context.Context, onProgress func(Progress)) {
 	ended := make(chan trialResult)
 	onProgress(Progress{All: total, Left: length})
 	// After ctx has ended, the loop only waits for the trials in progress.
-	for len(d.pending) > 0 && ctx.Err() == nil || d.running > 0 {
+	for {
 		if ctx.Err() == nil {
 			d.startAll(ctx, ended)
 		}
+		if d.running == 0 {
+			break
+		}
 		e := <-ended
-		if d.collect(e); d.fatalErr != nil {
+		d.collect(e)
+		if d.fatalErr != nil {
 			cancel()
 		}
 		done := total - len(d.pending) - d.running
@@ -68,6 +72,8 @@ func (d *dispatcher) run(ctx context.Context, onProgress func(Progress)) {
 		}
 		onProgress(Progress{Done: done, All: total, Left: left, What: e.String()})
 	}
+	d.found.Trials = total
+	d.found.Unfinished += len(d.pending)
 }
 
 // startAll starts all pending trials that fit into the limits.
@@ -116,6 +122,7 @@ func (d *dispatcher) collect(e trialResult) {
 	case errors.Is(e.err, ErrProgram) && len(d.found.Cells) == 0 && d.fatalErr == nil: // no trial has worked so far
 		d.fatalErr = e.err
 	case errors.Is(e.err, context.Canceled):
+		d.found.Unfinished++
 	case errors.Is(e.err, errors.ErrUnsupported), errors.Is(e.err, errDisturbed):
 		d.found.Skipped = append(d.found.Skipped, e.String()+": "+e.err.Error())
 	case e.err != nil:

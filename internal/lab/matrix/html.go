@@ -25,20 +25,22 @@ var reportTemplate = template.Must(template.New("report").Parse(reportHTML))
 
 // findingsPage has the data for the template report.html.
 type findingsPage struct {
-	Headline    headline
-	When        string
-	Machine     []string       // the machine and the versions of the software
-	Clients     []explanation  // the clients
-	Results     []explanation  // the words in the tables
-	Blocks      []reportBlock  // the tables
-	MainPicture *reportPicture // time lines of the most important fault; nil if no broker was dead
-	ECDF        template.HTML  // picture with the distribution of the detection times; "" without silent faults
-	Notes       []string
-	Limits      []string
-	Checked     int // number of cells in which Vigil's promises were checked
-	Broken      int // number of those in which a promise was broken
-	Allowed     int // number of false alarms in those cells that break no promise
-	Cells       []Cell
+	Headline     headline
+	When         string
+	Interruption string         // "" if the run was not interrupted
+	HasFailed    bool           // a trial has failed, so some promises were not checked
+	Machine      []string       // the machine and the versions of the software
+	Clients      []explanation  // the clients
+	Results      []explanation  // the words in the tables
+	Blocks       []reportBlock  // the tables
+	MainPicture  *reportPicture // time lines of the most important fault; nil if no broker was dead
+	ECDF         template.HTML  // picture with the distribution of the detection times; "" without silent faults
+	Notes        []string
+	Limits       []string
+	Checked      int // number of cells in which Vigil's promises were checked
+	Broken       int // number of those in which a promise was broken
+	Allowed      int // number of false alarms in those cells that break no promise
+	Cells        []Cell
 }
 
 // reportBlock is the table for one broker and one activity. It has a row for each fault and a column for each client.
@@ -97,6 +99,7 @@ func pageOf(found Findings, now time.Time) findingsPage {
 		Headline: headlineOf(found.Cells), When: now.UTC().Format("2 January 2006, 15:04 UTC"), Machine: machine(),
 		ECDF: template.HTML(ecdfPicture(found.Cells)), Clients: contendersExplained(found.Cells), Notes: notes(found), Limits: limits,
 		Results: resultsExplained, Checked: checked, Broken: len(broken), Cells: found.Cells,
+		Interruption: found.Interruption(), HasFailed: len(found.Failed) > 0,
 	}
 	for _, c := range found.Cells {
 		if isChecked(c.Contender) && c.Broken == "" {
@@ -200,7 +203,11 @@ func vigilVersion() string {
 func WriteMarkdown(w io.Writer, found Findings, now time.Time) error {
 	r := pageOf(found, now)
 	var b strings.Builder
-	fmt.Fprintf(&b, "## How long would we miss messages?\n\n**%s** %s\n\n%s. %s.\n", r.Headline.Sentence, r.Headline.VigilSentence, r.When, strings.Join(r.Machine, ". "))
+	b.WriteString("## How long would we miss messages?\n\n")
+	if r.Interruption != "" {
+		fmt.Fprintf(&b, "**%s**\n\n", r.Interruption)
+	}
+	fmt.Fprintf(&b, "**%s** %s\n\n%s. %s.\n", r.Headline.Sentence, r.Headline.VigilSentence, r.When, strings.Join(r.Machine, ". "))
 	for _, block := range r.Blocks {
 		fmt.Fprintf(&b, "\n### %s, %s\n\n| fault | %s |\n|---|%s\n", block.Broker, block.Activity,
 			strings.Join(block.Contenders, " | "), strings.Repeat("---|", len(block.Contenders)))

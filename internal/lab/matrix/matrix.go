@@ -77,6 +77,16 @@ type Findings struct {
 	Skipped, Failed []string
 	// LeftOut has the chosen faults and clients that were not tried at some brokers or in some activities, with the reason.
 	LeftOut []string
+	// Trials is the number of planned trials. Unfinished of them were stopped or not started, because the run was interrupted.
+	Trials, Unfinished int
+}
+
+// Interruption returns a warning for the readers of a report, or "" if the run was not interrupted.
+func (f Findings) Interruption() string {
+	if f.Unfinished == 0 {
+		return ""
+	}
+	return fmt.Sprintf("This run was interrupted: %d of %d trials did not finish, and have no results.", f.Unfinished, f.Trials)
 }
 
 // matrixInterval is the time between two messages of the matrix's feeds.

@@ -311,6 +311,19 @@ func TestPlanBehindProxy(t *testing.T) {
 	}
 }
 
+func TestTrialsThatNeverStartAreUnfinished(t *testing.T) {
+	m := Matrix{Faults: []string{"kill", "power-off"}, Contenders: []string{"none"}, Brokers: []string{lab.Vigil}, Quick: true}.withDefaults()
+	trials, _, err := m.plan()
+	testenv.Must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	d := newDispatcher(m, trials)
+	d.run(ctx, m.OnProgress)
+	if d.found.Unfinished != 2 || d.found.Trials != 2 {
+		t.Errorf("found %+v", d.found)
+	}
+}
+
 // An interrupted matrix returns the findings so far. TestMain checks that no goroutine is left.
 func TestMatrixInterrupted(t *testing.T) {
 	testenv.NeedAll(t)
@@ -328,7 +341,7 @@ func TestMatrixInterrupted(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want canceled", err)
 	}
-	if len(found.Cells) != 1 || found.Cells[0].Fault != "kill" || len(found.Failed) > 0 {
+	if len(found.Cells) != 1 || found.Cells[0].Fault != "kill" || len(found.Failed) > 0 || found.Unfinished != 1 || found.Trials != 2 {
 		t.Errorf("found %+v", found)
 	}
 }

@@ -315,6 +315,9 @@ func notes(found Findings) []string {
 	if len(found.Cells) > 0 {
 		all = append(all, "This run is "+found.Cells[0].RunID+".")
 	}
+	if warning := found.Interruption(); warning != "" {
+		all = append(all, warning)
+	}
 	for _, s := range found.LeftOut {
 		all = append(all, "Left out: "+s)
 	}

@@ -233,6 +233,39 @@ func TestReportOfACluster(t *testing.T) {
 	}
 }
 
+func TestReportOfAnInterruptedRun(t *testing.T) {
+	found := someFindings()
+	found.Trials, found.Unfinished = 9, 5
+	var tables, page, review strings.Builder
+	WriteTables(&tables, found, 100)
+	if err := errors.Join(WriteHTML(&page, found, time.Unix(0, 0)), WriteMarkdown(&review, found, time.Unix(0, 0))); err != nil {
+		t.Fatal(err)
+	}
+	pageTop, _, _ := strings.Cut(page.String(), "<h1>")
+	reviewTop, _, _ := strings.Cut(review.String(), "###")
+	for name, text := range map[string]string{"tables": tables.String(), "top of the page": pageTop, "top of the review": reviewTop} {
+		if !strings.Contains(text, "interrupted: 5 of 9 trials did not finish") {
+			t.Errorf("%s: no warning in\n%s", name, text)
+		}
+	}
+}
+
+func TestIncompleteRunDoesNotClaimEveryPromise(t *testing.T) {
+	cells := someFindings().Cells
+	for name, found := range map[string]Findings{
+		"interrupted": {Cells: cells, Trials: 9, Unfinished: 5},
+		"failed":      {Cells: cells, Failed: []string{"kill: no broker"}},
+	} {
+		var page strings.Builder
+		if err := WriteHTML(&page, found, time.Unix(0, 0)); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(page.String(), "kept every promise") {
+			t.Errorf("%s: the page claims that Vigil kept every promise", name)
+		}
+	}
+}
+
 // The lines end with the run, which here takes 5 s.
 func TestDistributionEndsWithTheRun(t *testing.T) {
 	picture := ecdfPicture(someFindings().Cells)
