@@ -147,7 +147,7 @@ func TestPubAndSubNameTheRemedy(t *testing.T) {
 			"pub -J small x --count 0":    "is full",
 
 			"sub none --all":    `vigil stream add NAME --subjects "none"`,
-			"sub order.1 --all": "streams hold orders.>, s",
+			"sub order.1 --all": `streams hold "orders.>", "s`,
 			"sub --stream NONE": "vigil stream ls",
 			"sub some.* --all":  "with --stream ORDERS",
 			"sub > --all":       "choose one with --stream",

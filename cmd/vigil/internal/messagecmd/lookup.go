@@ -1,18 +1,14 @@
 package messagecmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/jsapi"
-	"vigil/internal/typo"
 	"vigil/internal/units"
 	"vigil/internal/wait"
 	"vigil/publisher"
@@ -32,27 +28,27 @@ func newLookup(sub *subscriber.Subscriber, log *consumerLog, domain jsapi.Domain
 	return &lookup{sub: sub, publisher: share, domain: domain, log: log}
 }
 
-// streamSubjects is the part of the response to jsapi.StreamList that has the subjects.
-type streamSubjects struct {
-	Streams []jsapi.Stream `json:"streams"`
-}
-
-func lookUp[Response jsapi.Consumer | streamSubjects](ctx context.Context, l *lookup, subject string) (r Response, err error) {
+// read returns the answer to a request that changes nothing.
+func (l *lookup) read(ctx context.Context, subject string) ([]byte, error) {
 	pub, err := l.publisher()
 	if err != nil {
-		return r, err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.ElectionTimeout)
 	defer cancel()
-	answer, err := connect.ReadAPI(ctx, pub, l.domain.Address(subject), nil, jsapi.IsServed)
+	return connect.ReadAPI(ctx, pub, l.domain.Address(subject), nil, jsapi.IsServed)
+}
+
+func (l *lookup) consumer(ctx context.Context, name consumerName) (c jsapi.Consumer, err error) {
+	answer, err := l.read(ctx, jsapi.ConsumerInfoOf(name.stream, name.consumer))
 	switch {
 	case err != nil:
-		return r, err
+		return c, err
 	case jsapi.IsLeaderless(answer):
-		return r, errors.New("it has no leader")
+		return c, errors.New("it has no leader")
 	}
-	err = jsapi.Decode(answer, &r)
-	return r, err
+	err = jsapi.Decode(answer, &c)
+	return c, err
 }
 
 // secondLookAfter is the time in which a server handles the last acks, and delivers a message that it has just stored.
@@ -82,7 +78,7 @@ func (l *lookup) checkConsumers(ctx context.Context) error {
 		return errors.New("the command has no consumer yet")
 	}
 	for _, name := range consumers {
-		c, err := lookUp[jsapi.Consumer](ctx, l, jsapi.ConsumerInfoOf(name.stream, name.consumer))
+		c, err := l.consumer(ctx, name)
 		_, isRefused := errors.AsType[*publisher.PermissionError](err)
 		switch {
 		case isRefused: // only --durable needs this permission, and only its consumer holds messages back
@@ -114,27 +110,6 @@ func (l *lookup) addHeldSubjects(ctx context.Context, err error, typed string) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	page, _ := lookUp[streamSubjects](ctx, l, jsapi.StreamList) // err is useful without the list, too
-	var held []string
-	for _, stream := range page.Streams {
-		held = append(held, stream.Config.Subjects...)
-	}
-	if len(held) == 0 {
-		return err
-	}
-	return fmt.Errorf("%w; or correct the subject: streams hold %s", err, listNearest(held, typed))
-}
-
-// listNearest lists the subjects that are most similar to typed. It changes their order in subjects.
-func listNearest(subjects []string, typed string) string {
-	const maxShown = 5
-	distance := make(map[string]int)
-	for _, s := range subjects {
-		distance[s] = typo.Distance(s, typed)
-	}
-	slices.SortFunc(subjects, func(a, b string) int { return cmp.Or(distance[a]-distance[b], cmp.Compare(a, b)) })
-	if len(subjects) > maxShown {
-		return strings.Join(subjects[:maxShown], ", ") + " and others ('vigil stream ls' lists them)"
-	}
-	return strings.Join(subjects, ", ")
+	list, _ := l.read(ctx, jsapi.StreamList) // err is useful without the list, too
+	return fmt.Errorf("%w%s", err, jsapi.SubjectsHint(list, typed))
 }
