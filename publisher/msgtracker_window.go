@@ -29,6 +29,11 @@ func (t *msgTracker) isHeld(m *trackedMsg) bool {
 	return found
 }
 
+// isHoldingUpTo reports whether held has a message with this number, or an older one.
+func (t *msgTracker) isHoldingUpTo(number uint64) bool {
+	return len(t.held) > 0 && t.held[0].number <= number
+}
+
 // release returns the oldest messages of held that fit into the window. The caller must send them.
 func (t *msgTracker) release() (due []*trackedMsg) {
 	n := 0
@@ -69,7 +74,7 @@ func (q *retryQueue) insert(m *trackedMsg) {
 func (t *msgTracker) withinWindow(messages []*trackedMsg) (due []*trackedMsg) {
 	for i, m := range messages {
 		isInFlight := t.sent[m.number] == m
-		overtakes := len(t.held) > 0 && t.held[0].number < m.number
+		overtakes := t.isHoldingUpTo(m.number)
 		if isInFlight || i < maxInFlight && !overtakes {
 			due = append(due, m)
 		}

@@ -90,7 +90,7 @@ func (c *receiverCheck) mustWait(m *trackedMsg) bool {
 	if kept > 0 && kept+m.size() > c.maxBytes { // one message always fits, however large it is
 		return true
 	}
-	// In an outage, the tracker holds the message. With a connection, Flush would then return before it is sent.
+	// In an outage, Publish must not wait for the window, so the tracker holds the message.
 	return (c.isResending || c.tracker.isWindowFull(m.subject)) && c.p.client.Connected()
 }
 
