@@ -4,13 +4,17 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/heartbeat"
 	"vigil/internal/client/lines"
+	"vigil/internal/units"
 	"vigil/internal/wait"
 )
 
@@ -161,3 +165,59 @@ func (p *Proxy) checkServers() {
 		_ = wait.For(p.shutdown.begun, checkInterval)
 	}
 }
+
+// MaxStopTime limits the wait for queued data when the proxy stops. Kubernetes kills a container after 30 s.
+const MaxStopTime = 25 * time.Second
+
+// shutdown is the stop of a proxy, with the data that it loses.
+type shutdown struct {
+	begun   context.Context // ends when the proxy must stop
+	aborted context.Context // ends MaxStopTime later, and closes all connections
+	abort   context.CancelFunc
+
+	unconfirmed atomic.Int64 // published messages that may not have reached a server
+	undelivered atomic.Int64 // messages that may not have reached a client
+}
+
+func (sh *shutdown) hasBegun() bool { return sh.begun.Err() != nil }
+
+// result returns nil if the stop has lost nothing. All sessions must have ended.
+func (sh *shutdown) result() error {
+	var losses []string
+	if n := sh.unconfirmed.Load(); n > 0 {
+		losses = append(losses, errUnconfirmed(n).Error())
+	}
+	if n := sh.undelivered.Load(); n > 0 {
+		losses = append(losses, units.Count(n, "message")+" may not have reached a client")
+	}
+	switch {
+	case len(losses) > 0:
+		return errors.New(strings.Join(losses, ", and "))
+	case sh.aborted.Err() != nil:
+		return errors.New("not all queued data has left in time")
+	}
+	return nil
+}
+
+func errUnconfirmed(n int64) error {
+	return fmt.Errorf("%s may not have reached a server", units.Count(n, "published message"))
+}
+
+// network opens the proxy's connections. Tests in virtual time have one in memory.
+type network interface {
+	Listen(address string) (net.Listener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// tcpNetwork is the network of the operating system.
+type tcpNetwork struct{ net.Dialer }
+
+func (*tcpNetwork) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+
+// addrPortOf returns the zero value if a has no IP address.
+func addrPortOf(a net.Addr) netip.AddrPort {
+	parsed, _ := netip.ParseAddrPort(a.String())
+	return parsed
+}
+
+func ipOf(a net.Addr) netip.Addr { return addrPortOf(a).Addr() }
