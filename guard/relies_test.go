@@ -109,12 +109,12 @@ func TestReliesOnNATSGo(t *testing.T) {
 	cause := errors.New("the guard's cause")
 	w.fails.Store(&cause)
 	w.last.Load().Close()
-	testenv.Await(t, "CONNECTED after a closed socket (look at hookDelay in choice.go, and follow.go)", connected)
+	testenv.Await(t, "CONNECTED after a closed socket (look at hookDelay in servers.go, and follow in guard.go)", connected)
 	if n := <-delays; n != 1 {
-		t.Errorf("nats.go %s: the first delay behind a loss is number %d, want 1: look at hookDelay in choice.go", nats.Version, n)
+		t.Errorf("nats.go %s: the first delay behind a loss is number %d, want 1: look at hookDelay in servers.go", nats.Version, n)
 	}
 	if err := <-told; !errors.Is(err, cause) {
-		t.Errorf("nats.go %s: DisconnectErrHandler gets %v, not what the transport said: look at endOnError in transport/end.go", nats.Version, err)
+		t.Errorf("nats.go %s: DisconnectErrHandler gets %v, not what the transport said: look at endOnError in transport/close.go", nats.Version, err)
 	}
 	if n := logins.Load(); n != 2 {
 		t.Errorf("nats.go %s: UserJWT was called %d times for 2 logins: look at hookLogin in hooks.go", nats.Version, n)

@@ -2,9 +2,13 @@ package guard
 
 import (
 	"context"
+	"math/rand/v2"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/guard/internal/natsprivate"
 	"vigil/guard/internal/transport"
@@ -93,4 +97,219 @@ func (g *guard) targetsOf(
 		return rankOf(a.Address) - rankOf(b.Address)
 	})
 	return all
+}
+
+// The ranks of addresses for the next connection, the best first.
+const (
+	rankSecondLine = iota // the other servers already send the messages of guard.Subscribe there
+	rankOther
+	rankSilent // its routes may still hold messages that the program has got
+	rankOld    // of the connection that is replaced
+)
+
+// serverOrder has the facts that change nats.go's order of servers. Its addresses have the form of
+// eventName.
+type serverOrder struct {
+	silent    liveness.SilentServers
+	hasSilent bool                   // a server was ever added to silent
+	silentIDs liveness.SilentServers // by server_id, from the beginning of the silence
+
+	lost *transport.Conn // the last transport that was lost, until plan is made for it
+	plan []search.Target // nats.go tries each of these once, and then chooses itself
+}
+
+// avoidServer makes the server of c, which is silent, the last choice for a while.
+func (g *guard) avoidServer(c *transport.Conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.order.silent.Add(c.Address(), time.Now())
+	g.order.hasSilent = true
+}
+
+// recordSilence is called when c becomes stale. A later change to its server has a longer deaf
+// window.
+func (g *guard) recordSilence(c *transport.Conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.order.silentIDs.Add(c.Server().ID, c.DeafFrom())
+}
+
+// secondLineAddressLocked returns the address of the second line, or "" if none works.
+func (g *guard) secondLineAddressLocked() string {
+	x := g.driver.spare
+	if g.current.SecondLine == "" || x == nil || x.HasFailed() {
+		return ""
+	}
+	return x.Transport.Address()
+}
+
+// rankingLocked returns a function that ranks a host and port. That function needs mu, too. old may
+// be empty.
+func (g *guard) rankingLocked(old string) func(address string) int {
+	second := g.secondLineAddressLocked()
+	now := time.Now()
+	return func(address string) int {
+		switch name := eventName(address); {
+		case name == old:
+			return rankOld
+		case name == second:
+			return rankSecondLine
+		case g.order.silent.Has(name, now):
+			return rankSilent
+		}
+		return rankOther
+	}
+}
+
+// planReconnect makes the plan, once after each loss. It stays empty if there is no reason to
+// change nats.go's order.
+func (g *guard) planReconnect(servers []*url.URL) {
+	g.mu.Lock()
+	lost := g.order.lost
+	hasAnswer := g.hasCandidateAddressLocked() // a lookup must not delay that server
+	mayDiffer := g.order.hasSilent || g.secondLineAddressLocked() != ""
+	g.mu.Unlock()
+	if lost == nil || hasAnswer || !mayDiffer {
+		return
+	}
+	all := g.targetsOf(context.Background(), servers, lost.Address())
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.order.lost = nil
+	rankOf := g.rankingLocked("")
+	hasSpecialRank := func(t search.Target) bool { return rankOf(t.Address) != rankOther }
+	if !slices.ContainsFunc(all, hasSpecialRank) {
+		return
+	}
+	g.order.plan = slices.DeleteFunc(all, func(t search.Target) bool {
+		return rankOf(t.Address) == rankSilent || eventName(t.Address) == lost.Address()
+	})
+}
+
+func (g *guard) hasCandidateAddressLocked() bool {
+	return g.candidate != nil && g.candidate.Address != ""
+}
+
+// followPlan is called when nats.go chooses one of servers. It makes the next address of the plan
+// the candidate, unless a search has found one.
+func (g *guard) followPlan(servers []*url.URL) {
+	g.planReconnect(servers)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for len(g.order.plan) > 0 && !g.hasCandidateAddressLocked() {
+		t := g.order.plan[0]
+		g.order.plan = g.order.plan[1:]
+		if hasHost(servers, t.URL.Host) {
+			g.candidate = &candidate{Target: t}
+		}
+	}
+}
+
+// preferOtherServer makes nats.go dial a server other than the one in use next, without a delay. If
+// there is no other, nats.go dials the same one. followPlan replaces this choice if the ranks of
+// the addresses differ.
+func (g *guard) preferOtherServer() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	inUse, err := url.Parse(g.known.inUse)
+	var next *candidate
+	for _, s := range g.known.Servers {
+		next = &candidate{Target: search.Target{URL: s}}
+		if err != nil || s.Host != inUse.Host {
+			break
+		}
+	}
+	g.setCandidateLocked(next)
+}
+
+// hookServerChoice makes nats.go dial the guard's candidate without a delay.
+func (g *guard) hookServerChoice(o *nats.Options) {
+	switch {
+	case !natsprivate.CanChooseServer:
+		g.hookDelay(o)
+	case o.MaxReconnect != 0: // with 0, nats.go tries each server once; a chooser would change that
+		natsprivate.SetChooser(o, &chooser{guard: g})
+	}
+}
+
+// chooser is the guard's natsprivate.Chooser. nats.go's lock guards it.
+//
+// With a chooser, nats.go removes a server from its list when that server has reached
+// MaxReconnects. It then cannot find the server that follows the removed one, and would close the
+// connection for good. So the chooser must choose after a removal.
+type chooser struct {
+	guard      *guard
+	servers    []*url.URL
+	nearLimit  []string // the hosts among them that have one attempt left
+	hasRemoved bool     // nats.go has removed a server since the previous attempt
+}
+
+func (c *chooser) SetServers(servers []natsprivate.Server) {
+	wereNearLimit := c.nearLimit
+	c.servers = nil
+	c.nearLimit = nil
+	for _, s := range servers {
+		c.servers = append(c.servers, s.URL)
+		if s.Reconnects+1 == c.guard.hooks.options.MaxReconnect {
+			c.nearLimit = append(c.nearLimit, s.URL.Host)
+		}
+	}
+	isGone := func(host string) bool { return !hasHost(c.servers, host) }
+	c.hasRemoved = slices.ContainsFunc(wereNearLimit, isGone)
+}
+
+func (c *chooser) Choose() int {
+	c.guard.followPlan(c.servers)
+	for i, u := range c.servers {
+		isCandidate := c.guard.chooseCandidate(u)
+		if isCandidate {
+			return i
+		}
+	}
+	if c.hasRemoved && len(c.servers) > 0 {
+		return 0
+	}
+	return -1
+}
+
+func hasHost(servers []*url.URL, host string) bool {
+	return slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Host == host })
+}
+
+// hookDelay is for releases of nats.go that always try their servers in order, and wait before the
+// last one. It omits this wait if there is a candidate. The guard searches in the same order, so
+// nats.go usually dials the candidate first.
+func (g *guard) hookDelay(o *nats.Options) {
+	own := o.CustomReconnectDelayCB
+	o.CustomReconnectDelayCB = func(rounds int) time.Duration {
+		hasCandidate := g.chooseCandidate(nil)
+		switch {
+		case hasCandidate:
+			return 0
+		case own != nil:
+			return own(rounds)
+		}
+		// This is nats.go's own wait, which the callback replaces.
+		jitter := o.ReconnectJitter
+		if o.Secure || o.TLSConfig != nil {
+			jitter = o.ReconnectJitterTLS
+		}
+		return o.ReconnectWait + rand.N(max(jitter, 1))
+	}
+}
+
+// chooseCandidate reports whether server is the candidate; nil matches every candidate. It returns
+// true only once for each candidate.
+func (g *guard) chooseCandidate(server *url.URL) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	next := g.candidate
+	if next == nil || next.isChosen {
+		return false
+	}
+	if server != nil && server.Host != next.URL.Host {
+		return false
+	}
+	next.isChosen = true
+	return true
 }

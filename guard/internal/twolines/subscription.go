@@ -1,6 +1,7 @@
 package twolines
 
 import (
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -204,4 +205,211 @@ func (s *Subscription) unsubscribeExtraLocked() {
 		// Owned by the merger. Ends when no write holds the lock of the extra connection.
 		go func() { _ = in.Sub.Unsubscribe() }()
 	}
+}
+
+// receive merges a batch of messages. The callback of in calls it.
+func (s *Subscription) receive(
+	from merge.Side, in *natsprivate.Input, batch []*nats.Msg, hasGap bool,
+) {
+	m := s.merger
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if s.at[from].input != in { // it is being unsubscribed
+		return
+	}
+	s.acceptLocked(from)
+	now := time.Now()
+	fresh, holds := s.mergeLocked(from, batch, now)
+	m.deliverLocked(s, fresh...)
+	switch main := s.state.Main(); {
+	case holds:
+		m.silence[main].AddAhead(now)
+	case from == main && m.extra != nil:
+		m.silence[main].AddMessages(now)
+	}
+	if hasGap && s.state.IsMerged() {
+		s.hasGap = true
+	}
+	hasWoken := m.subs.TakeWoken()
+	if hasWoken || s.hasGap {
+		m.compareSoon()
+	}
+	if holds && m.subs.IsFull() {
+		m.isFull.Store(true)
+		m.host.Tick()
+	}
+}
+
+// mergeLocked returns the messages to deliver, in the memory of batch. holds is true if the merge
+// has kept one for later.
+func (s *Subscription) mergeLocked(
+	from merge.Side, batch []*nats.Msg, now time.Time,
+) (fresh []*nats.Msg, holds bool) {
+	fresh = batch[:0]
+	for _, msg := range batch {
+		var slot **nats.Msg
+		isNew, needsKey := s.state.Classify(from, isNoResponders(msg))
+		if needsKey {
+			key := merge.KeyOfParsed(msg.Subject, msg.Reply, msg.Header, msg.Data)
+			isNew, slot = s.state.Receive(from, key, msg.Size(), now)
+		}
+		if isNew {
+			fresh = append(fresh, msg)
+		}
+		if slot != nil {
+			*slot = msg
+			holds = true
+		}
+	}
+	return fresh, holds
+}
+
+// isNoResponders reports whether a message is a server's status 503. nats.go shows a status as the
+// header Status, which a publisher can set, too. Only the sizes differ.
+func isNoResponders(msg *nats.Msg) bool {
+	if len(msg.Data) > 0 || msg.Header.Get("Status") != "503" {
+		return false
+	}
+	size := len(msg.Subject) + len("NATS/1.0 503\r\n\r\n")
+	if subject := msg.Header.Get("Nats-Subject"); subject != "" {
+		size += len("Nats-Subject: \r\n") + len(subject)
+	}
+	return msg.Size() == size
+}
+
+// deliverLocked passes merged messages to the program, or drops them.
+func (m *Merger) deliverLocked(s *Subscription, messages ...*nats.Msg) {
+	var replies natsprivate.Replies
+	if m.extra != nil {
+		replies = natsprivate.Replies{Route: m.extra.replies, HasAll: s.IsProtected()}
+	}
+	hasBecomeSlow := s.queue.Add(messages, replies)
+	if hasBecomeSlow {
+		m.reportSlow(s)
+	}
+}
+
+// reportSlow calls the program's error handler, without waiting for it.
+func (m *Merger) reportSlow(s *Subscription) {
+	wasDue := s.isReportDue.Swap(true)
+	if wasDue {
+		return
+	}
+	m.host.OnSlow(s.own.Sub)
+	// Owned by the subscription. Ends when the program's handler returns.
+	go func() {
+		m.reporting.Lock()
+		defer m.reporting.Unlock()
+		s.isReportDue.Store(false)
+		if handler := m.nc.ErrorHandler(); handler != nil {
+			handler(m.nc, s.own.Sub, nats.ErrSlowConsumer)
+		}
+	}()
+}
+
+// refusalWait is how long after a subscription's PONG an error handler may still get its refusal.
+// nats.go calls the handlers in a goroutine of their own.
+const refusalWait = 2 * time.Second
+
+// The server's error does not name the subscription. So all new ones count as refused, until a
+// message disproves that.
+var errMayBeOverLimit = fmt.Errorf(
+	"the server has refused this subscription, or another one that was sent with it: %w",
+	nats.ErrMaxSubscriptionsExceeded)
+
+// OnSubscriptionLimit is called when the server of nc has refused a subscription because there are
+// too many.
+func (m *Merger) OnSubscriptionLimit(nc *nats.Conn) {
+	m.do(func() {
+		switch {
+		case nc == m.nc:
+			m.limitErrors.Add(1)
+			m.refuseNewLocked(merge.Own)
+		case m.extra != nil && nc == m.extra.Conn:
+			m.refuseNewLocked(merge.Spare)
+		}
+	})
+}
+
+func (m *Merger) refuseNewLocked(side merge.Side) {
+	for _, sub := range m.subs.All() {
+		s := sub.Host
+		at := sub.At(side)
+		isNew := at.ConfirmedAt.IsZero() || time.Since(at.ConfirmedAt) < refusalWait
+		isUndecided := at.Refusal == nil && !s.at[side].isAccepted
+		if at.IsRequested && isNew && isUndecided {
+			s.refuseLocked(side, errMayBeOverLimit)
+		}
+	}
+	m.compareSoon()
+}
+
+// OnPermissionViolation is called for that error on either connection. The next comparison finds
+// its subscription.
+func (m *Merger) OnPermissionViolation() {
+	m.do(func() {
+		m.hasDenial = true
+		m.compareSoon()
+	})
+}
+
+// checkPermissionsLocked looks for a permission violation on both sides. A server also sends one
+// when it reloads its users.
+func (s *Subscription) checkPermissionsLocked() {
+	for _, side := range []merge.Side{merge.Own, merge.Spare} {
+		at := s.state.At(side)
+		if at.ConfirmedAt.IsZero() { // nats.go may still have the error of its previous server
+			continue
+		}
+		if err := s.at[side].input.Denial(); err != nil && err != at.Refusal {
+			s.refuseLocked(side, err)
+		}
+	}
+}
+
+// refuseLocked records a server's refusal. It ends the second line for either side: that must not
+// deliver what the program's own server refuses.
+func (s *Subscription) refuseLocked(by merge.Side, err error) {
+	s.state.Refuse(by, err, time.Now())
+	s.unsubscribeExtraLocked()
+}
+
+// acceptLocked is called when a message has arrived.
+func (s *Subscription) acceptLocked(from merge.Side) {
+	s.at[from].isAccepted = true
+	if from == merge.Own && s.state.At(from).Refusal == errMayBeOverLimit {
+		s.state.Accept()
+	}
+}
+
+// SubscribePlain makes an ordinary subscription, and reports reason as long as it lasts. It needs
+// no private field, so an upgrade of nats.go does not break the program.
+func (m *Merger) SubscribePlain(r Request, reason error) (sub *nats.Subscription, err error) {
+	if r.Chan != nil {
+		sub, err = m.nc.ChanSubscribe(r.Subject, r.Chan)
+	} else {
+		sub, err = m.nc.Subscribe(r.Subject, r.Handler)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.countPlain(1, reason)
+	onEnd(sub, func() {
+		// Owned by the subscription. Ends at once. For a channel, nats.go holds its locks during
+		// onEnd.
+		go func() {
+			m.countPlain(-1, reason)
+			close(r.Done)
+		}()
+	})
+	return sub, nil
+}
+
+func (m *Merger) countPlain(change int, reason error) {
+	m.do(func() {
+		now := time.Now()
+		m.plainSubs += change
+		facts := merge.Facts{Subs: m.plainSubs, Own: m.host.Servers(now).Own, Err: reason}
+		m.updateProtectionLocked(facts, now)
+	})
 }
