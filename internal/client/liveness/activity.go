@@ -1,11 +1,15 @@
 package liveness
 
 import (
+	"errors"
 	"net"
 	"sync/atomic"
+	"syscall"
 	"time"
 
+	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/failover"
 )
 
 // Activity has what the reader and the writer of a connection report to its Watcher. The Watcher needs no lock.
@@ -185,4 +189,77 @@ func Below(nc net.Conn) net.Conn {
 		}
 		nc = wrapper.NetConn()
 	}
+}
+
+// control calls f with the file descriptor of nc, and returns f's error. It returns an error if nc has no descriptor.
+func control(nc net.Conn, f func(fd int) error) error {
+	sc, ok := Below(nc).(syscall.Conn)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	raw, err := sc.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var fErr error
+	if err := raw.Control(func(fd uintptr) { fErr = f(int(fd)) }); err != nil {
+		return err
+	}
+	return fErr
+}
+
+// IsKernelSocket reports whether nc has a descriptor. Other connections are in memory, or a dialer hides their socket.
+func IsKernelSocket(nc net.Conn) bool {
+	_, ok := Below(nc).(syscall.Conn)
+	return ok
+}
+
+// TCPInfo returns the kernel's data about a connection. As soon as that data is missing or impossible, TCPInfo
+// returns none for the rest of the connection. The reason: without that data, check counts written bytes in place of
+// acknowledged ones. If it switched back and forth, the jumps of the count would look like signs of life.
+func TCPInfo(nc net.Conn, a *Activity) connection.TCPEvidence {
+	tcp, _ := tcpInfo(nc, a)
+	return tcp
+}
+
+// tcpInfo does the same as TCPInfo. It also returns the state of the server's receive buffer.
+func tcpInfo(nc net.Conn, a *Activity) (tcp connection.TCPEvidence, buffer ServerBuffer) {
+	if a.noTCP.Load() {
+		return tcp, buffer
+	}
+	read, written := a.Received.Load(), a.Sent.Load() // loaded first, so that the kernel's counts cannot be lower
+	tcp, buffer = readTCPInfo(nc, read, written)
+	if !tcp.Known {
+		a.noTCP.Store(true)
+	}
+	return tcp, buffer
+}
+
+// KnowsTCP reports whether the kernel's data about the connection is usable.
+func (a *Activity) KnowsTCP() bool { return !a.noTCP.Load() }
+
+// LimitSendBuffer limits the data that the kernel queues for sending. More data waits in this process, where a PING can
+// be sent before it. Data in the kernel delays each PING, and after a loss all of it is unconfirmed.
+func LimitSendBuffer(nc net.Conn, a *Activity) {
+	if limitUnsent(nc) && TCPInfo(nc, a).Known {
+		return
+	}
+	// The kernel does not report acknowledgements, so each write counts as a sign of life. This is only correct if the
+	// kernel can send all data in its buffer within the heartbeat's bound.
+	if tcp, ok := Below(nc).(*net.TCPConn); ok {
+		_ = tcp.SetWriteBuffer(sendBuffer) // if that fails, the buffer has its default size
+	}
+}
+
+// Path has the evidence of a proxy between a client and its server.
+type Path = failover.Path
+
+// NewPath returns the Path of a connection that was just dialled. Without a socket of the kernel, the Path is empty: no
+// server looks paused then, so a proxy makes no difference.
+func NewPath(nc net.Conn, a *Activity) Path {
+	tcp := TCPInfo(nc, a)
+	if !IsKernelSocket(nc) {
+		return Path{}
+	}
+	return failover.NewPath(nc.RemoteAddr(), tcp.RTT)
 }
