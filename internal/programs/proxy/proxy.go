@@ -40,9 +40,6 @@ type Config struct {
 	onStep  func(lines.Event, []lines.Action) // shows tests each decision of a driver; may be nil
 }
 
-// acceptPause is the wait after a failed accept, for example without free file descriptors.
-const acceptPause = time.Second
-
 // Proxy accepts clients, and connects each to a server.
 type Proxy struct {
 	cfg    Config
@@ -82,15 +79,6 @@ func Listen(cfg Config) (*Proxy, error) {
 // Addr returns the address at which the proxy listens.
 func (p *Proxy) Addr() netip.AddrPort { return addrPortOf(p.listener.Addr()) }
 
-// addressesFor returns the addresses to announce to a client, or nil. The client keeps the address of its URL. Clients on
-// other machines get none, because they cannot reach the second port.
-func (p *Proxy) addressesFor(id identity, client *peer) []string {
-	if !id.needsSecondAddress() || !ipOf(client.LocalAddr()).IsLoopback() {
-		return nil
-	}
-	return []string{p.second.Addr().String()}
-}
-
 // Serve serves clients until ctx ends. Then it lets queued data leave, and closes all connections. It returns an error if
 // the stop may have lost a message, in either direction.
 func (p *Proxy) Serve(ctx context.Context) (err error) {
@@ -116,21 +104,8 @@ func (p *Proxy) Serve(ctx context.Context) (err error) {
 	return err
 }
 
-// deliverEvents calls OnEvent, until stopped is closed and no event is left.
-func (p *Proxy) deliverEvents(stopped <-chan struct{}) {
-	for {
-		select {
-		case e := <-p.status.events:
-			if p.cfg.OnEvent != nil {
-				p.cfg.OnEvent(*e)
-			}
-		case <-stopped:
-			if len(p.status.events) == 0 {
-				return
-			}
-		}
-	}
-}
+// acceptPause is the wait after a failed accept, for example without free file descriptors.
+const acceptPause = time.Second
 
 func (p *Proxy) accept(l net.Listener) {
 	for {
@@ -163,6 +138,22 @@ func (p *Proxy) checkServers() {
 			found.Close()
 		}
 		_ = wait.For(p.shutdown.begun, checkInterval)
+	}
+}
+
+// deliverEvents calls OnEvent, until stopped is closed and no event is left.
+func (p *Proxy) deliverEvents(stopped <-chan struct{}) {
+	for {
+		select {
+		case e := <-p.status.events:
+			if p.cfg.OnEvent != nil {
+				p.cfg.OnEvent(*e)
+			}
+		case <-stopped:
+			if len(p.status.events) == 0 {
+				return
+			}
+		}
 	}
 }
 
@@ -201,6 +192,15 @@ func (sh *shutdown) result() error {
 
 func errUnconfirmed(n int64) error {
 	return fmt.Errorf("%s may not have reached a server", units.Count(n, "published message"))
+}
+
+// addressesFor returns the addresses to announce to a client, or nil. The client keeps the address of its URL. Clients on
+// other machines get none, because they cannot reach the second port.
+func (p *Proxy) addressesFor(id identity, client *peer) []string {
+	if !id.needsSecondAddress() || !ipOf(client.LocalAddr()).IsLoopback() {
+		return nil
+	}
+	return []string{p.second.Addr().String()}
 }
 
 // network opens the proxy's connections. Tests in virtual time have one in memory.

@@ -45,18 +45,6 @@ func newRelay(from *peer, side wire.Side, memory *budget) *relay {
 	return &relay{from: from, memory: memory, parser: wire.Parser{Side: side, MaxControlLine: maxLine, MaxPayload: math.MaxInt32}, buf: make([]byte, 0, minBatch)}
 }
 
-// close frees the buffer. The session may last much longer.
-func (r *relay) close() {
-	r.release()
-	r.buf, r.op = nil, wire.Op{}
-}
-
-// release returns the buffer's memory to the budget.
-func (r *relay) release() {
-	r.memory.free(r.reserved)
-	r.reserved = 0
-}
-
 // next relays until it finds an operation that is not a message, and not a PONG for the proxy. That operation is
 // relayed, too, unless the caller calls drop. The result is valid until the next call.
 func (r *relay) next() (*wire.Op, error) {
@@ -99,6 +87,13 @@ func (r *relay) next() (*wire.Op, error) {
 			}
 		}
 		return &r.op, nil
+	}
+}
+
+// applyLimit passes the server's limit to the parser. A later INFO can change it.
+func (r *relay) applyLimit() {
+	if r.maxPayload != nil {
+		r.parser.MaxPayload = int(min(r.maxPayload.Load(), math.MaxInt32))
 	}
 }
 
@@ -150,6 +145,30 @@ func (r *relay) fill() error {
 	return r.read(cap(r.buf))
 }
 
+// nextSize returns the size of the buffer for the next read, and reserves its memory.
+func (r *relay) nextSize() int {
+	used, size := len(r.buf), cap(r.buf)
+	canShrink := size > minBatch && used-r.parsed < minBatch
+	switch {
+	case canShrink && r.memory.usesReserve():
+		r.release()
+		return minBatch
+	case used == size && size < maxBatch:
+		r.neededAt = time.Now()
+		if isFree := r.memory.take(size); isFree {
+			r.reserved += size
+			return 2 * size
+		}
+	case size == minBatch:
+	case used > size/4:
+		r.neededAt = time.Now()
+	case canShrink && time.Since(r.neededAt) > shrinkAfter:
+		r.release()
+		return minBatch
+	}
+	return size
+}
+
 // read appends data to buf, at most up to the index end.
 func (r *relay) read(end int) error {
 	n, err := r.from.stream.Read(r.buf[len(r.buf):end])
@@ -183,35 +202,16 @@ func (r *relay) passInPieces(length int) (err error) {
 	return err
 }
 
-// applyLimit passes the server's limit to the parser. A later INFO can change it.
-func (r *relay) applyLimit() {
-	if r.maxPayload != nil {
-		r.parser.MaxPayload = int(min(r.maxPayload.Load(), math.MaxInt32))
-	}
+// close frees the buffer. The session may last much longer.
+func (r *relay) close() {
+	r.release()
+	r.buf, r.op = nil, wire.Op{}
 }
 
-// nextSize returns the size of the buffer for the next read, and reserves its memory.
-func (r *relay) nextSize() int {
-	used, size := len(r.buf), cap(r.buf)
-	canShrink := size > minBatch && used-r.parsed < minBatch
-	switch {
-	case canShrink && r.memory.usesReserve():
-		r.release()
-		return minBatch
-	case used == size && size < maxBatch:
-		r.neededAt = time.Now()
-		if isFree := r.memory.take(size); isFree {
-			r.reserved += size
-			return 2 * size
-		}
-	case size == minBatch:
-	case used > size/4:
-		r.neededAt = time.Now()
-	case canShrink && time.Since(r.neededAt) > shrinkAfter:
-		r.release()
-		return minBatch
-	}
-	return size
+// release returns the buffer's memory to the budget.
+func (r *relay) release() {
+	r.memory.free(r.reserved)
+	r.reserved = 0
 }
 
 // serverRest is the place at which the relay of a server's data has ended. A paused server continues there.

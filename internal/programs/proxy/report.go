@@ -48,12 +48,6 @@ func (p *Proxy) HealthHandler() http.Handler {
 	})
 }
 
-func (st *status) census(expected ...string) census {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return st.count(expected)
-}
-
 // worst returns the status for Report, and the error of the last attempt to connect.
 func (st *status) worst() (worst connection.Status, attemptErr error) {
 	st.mu.Lock()
@@ -86,10 +80,6 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 	return worst, st.lastErr
 }
 
-func (g *gap) status() connection.Status {
-	return connection.Status{State: connection.StateReconnecting, Since: g.loss.At, Server: g.server.url, LastHeard: g.lastHeard, Loss: g.loss}
-}
-
 func (c *clientState) status() connection.Status {
 	switch {
 	case c.earlier != nil:
@@ -108,11 +98,21 @@ func (c *clientState) status() connection.Status {
 	return s
 }
 
+func (g *gap) status() connection.Status {
+	return connection.Status{State: connection.StateReconnecting, Since: g.loss.At, Server: g.server.url, LastHeard: g.lastHeard, Loss: g.loss}
+}
+
 // census describes the programs, whereas the status describes their connections.
 type census struct {
 	loggedIn, missing int
 	byName            map[string]int // the clients that are logged in, or hang
 	hangsSince        time.Time      // of the client that has hung for the longest time
+}
+
+func (st *status) census(expected ...string) census {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.count(expected)
 }
 
 func (n *census) add(id identity, hangsSince time.Time) {
