@@ -234,7 +234,7 @@ func (g *gap) removedFrom(s *jsapi.StreamState) (front, holes uint64) {
 	return front, holes
 }
 
-// This file has what the deliveries show about the gaps of a reader that gets only some subjects.
+// The types below collect what the deliveries show about the gaps of a reader of some subjects.
 
 // serverClock converts the server's times. It errs by up to a round trip, and then takes a message
 // for older than it is.
