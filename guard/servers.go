@@ -272,10 +272,6 @@ func (c *chooser) Choose() int {
 	return -1
 }
 
-func hasHost(servers []*url.URL, host string) bool {
-	return slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Host == host })
-}
-
 // hookDelay is for releases of nats.go that always try their servers in order, and wait before the
 // last one. It omits this wait if there is a candidate. The guard searches in the same order, so
 // nats.go usually dials the candidate first.
@@ -312,4 +308,8 @@ func (g *guard) chooseCandidate(server *url.URL) bool {
 	}
 	next.isChosen = true
 	return true
+}
+
+func hasHost(servers []*url.URL, host string) bool {
+	return slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Host == host })
 }

@@ -15,8 +15,16 @@ import (
 	"vigil/internal/client/merge"
 )
 
-var errNoGuard = errors.New("guard: subscribe: the connection has no guard; " +
-	"pass guard.Option to nats.Connect as the last option")
+// Subscription is the result of [Subscribe] and [ChanSubscribe]. Its methods are safe for
+// concurrent use. A handler may call them.
+type Subscription struct {
+	// Fixed after construction.
+	subject    string
+	hasChannel bool
+	own        *nats.Subscription     // on the program's connection
+	merged     *twolines.Subscription // nil if the guard does not support this release of nats.go
+	done       chan struct{}
+}
 
 // Subscribe is nc.Subscribe at two servers of a cluster. If one of them fails, handler still gets
 // each message once, and in the order of its publisher. nc must have been connected with [Option].
@@ -77,16 +85,8 @@ func ChanSubscribe(nc *nats.Conn, subject string, ch chan *nats.Msg) (*Subscript
 	return subscribe(nc, twolines.Request{Subject: subject, Chan: ch})
 }
 
-// Subscription is the result of [Subscribe] and [ChanSubscribe]. Its methods are safe for
-// concurrent use. A handler may call them.
-type Subscription struct {
-	// Fixed after construction.
-	subject    string
-	hasChannel bool
-	own        *nats.Subscription     // on the program's connection
-	merged     *twolines.Subscription // nil if the guard does not support this release of nats.go
-	done       chan struct{}
-}
+var errNoGuard = errors.New("guard: subscribe: the connection has no guard; " +
+	"pass guard.Option to nats.Connect as the last option")
 
 // checkRelease is a variable for tests.
 var checkRelease = natsprivate.CheckWrites
@@ -121,6 +121,16 @@ func subscribe(nc *nats.Conn, r twolines.Request) (_ *Subscription, err error) {
 	}
 	s.own = s.merged.Own()
 	return s, nil
+}
+
+// mergerFor returns the connection's merger, and creates it at the first call.
+func (g *guard) mergerFor(nc *nats.Conn) *twolines.Merger {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.merger.Load() == nil {
+		g.merger.Store(twolines.NewMerger(mergerHost{g}, nc, g.latest))
+	}
+	return g.merger.Load()
 }
 
 // Subject returns the subject of the subscription.
@@ -180,16 +190,6 @@ func (s *Subscription) SetPendingLimits(messages, bytes int) error {
 	}
 	s.merged.SetLimits(messages, bytes)
 	return nil
-}
-
-// mergerFor returns the connection's merger, and creates it at the first call.
-func (g *guard) mergerFor(nc *nats.Conn) *twolines.Merger {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.merger.Load() == nil {
-		g.merger.Store(twolines.NewMerger(mergerHost{g}, nc, g.latest))
-	}
-	return g.merger.Load()
 }
 
 // mergerHost is a guard as a twolines.Host. That interface describes the methods.

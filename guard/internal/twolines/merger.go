@@ -91,61 +91,6 @@ func NewMerger(host Host, nc *nats.Conn, own *transport.Conn) *Merger {
 	return m
 }
 
-// Facts has a merger's part of lines.Facts.
-type Facts struct{ HasSubs, HasNews, IsFull bool }
-
-// Facts returns the present facts. It does not wait.
-func (m *Merger) Facts() Facts {
-	return Facts{HasSubs: m.hasSubs.Load(), HasNews: m.hasNews.Load(), IsFull: m.isFull.Load()}
-}
-
-// Silence returns the timer that follows the messages of a line. It does not wait.
-func (m *Merger) Silence(side merge.Side) *liveness.SilenceTimer { return m.silence[side] }
-
-// Describe sets the merger's counters. It does not wait.
-func (m *Merger) Describe(stats *connection.Stats) {
-	stats.SecondLines = m.adopted.Load()
-	stats.Saved = m.saved.Load()
-}
-
-// do calls f with the merger locked.
-func (m *Merger) do(f func()) {
-	m.workMu.Lock()
-	defer m.workMu.Unlock()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	f()
-}
-
-// post is like do, but does not wait. The calls keep their order.
-func (m *Merger) post(f func()) {
-	m.posted.add(func() { m.do(f) })
-}
-
-// compareSoon requests a comparison from the host, after a change.
-func (m *Merger) compareSoon() {
-	hadNews := m.hasNews.Swap(true)
-	if !hadNews {
-		m.host.Tick()
-	}
-}
-
-// catchUpLocked waits until each awake subscription has merged the messages that have arrived. It
-// releases mu meanwhile, so it must run within do.
-func (m *Merger) catchUpLocked() {
-	inputs := make([]*natsprivate.Input, 0, 2*len(m.subs.Awake()))
-	for _, s := range m.subs.Awake() {
-		for _, at := range s.Host.at {
-			if at.input != nil {
-				inputs = append(inputs, at.input)
-			}
-		}
-	}
-	m.mu.Unlock()
-	defer m.mu.Lock()
-	natsprivate.AwaitMerged(inputs)
-}
-
 // SetOwn is called when nats.go has dialled. All messages of the previous transport have arrived,
 // and none of c.
 func (m *Merger) SetOwn(c *transport.Conn) {
@@ -155,34 +100,12 @@ func (m *Merger) SetOwn(c *transport.Conn) {
 	})
 }
 
-// Promote carries out lines.Promote. It does not wait.
-func (m *Merger) Promote() {
-	m.post(func() {
-		if m.own.HasEnded() { // otherwise SetOwn has come first
-			m.endOwnLocked()
-		}
-	})
-}
-
-// endOwnLocked lets the extra connection deliver, because the program's transport brings nothing
-// more.
-func (m *Merger) endOwnLocked() {
-	m.subs.WakeAll()
-	m.catchUpLocked()
-	if m.extra != nil {
-		m.extra.isOutdated = true
+// compareSoon requests a comparison from the host, after a change.
+func (m *Merger) compareSoon() {
+	hadNews := m.hasNews.Swap(true)
+	if !hadNews {
+		m.host.Tick()
 	}
-	inDoubt := [2]bool{merge.Own: true}
-	m.routeRepliesLocked(inDoubt)
-	for _, s := range m.subs.Redial(time.Now()) {
-		s.unsubscribeExtraLocked()
-	}
-	m.saved.Add(m.subs.TakeSaved())
-	for _, s := range m.subs.All() {
-		s.Host.at[merge.Own].isAccepted = false
-		s.Host.isProtected.Store(false)
-	}
-	m.compareSoon()
 }
 
 // Compare carries out lines.Compare, and ends with Host.OnCompared. It does not wait.
@@ -302,6 +225,83 @@ func (m *Merger) statusLocked() Status {
 		s.SecondLine = m.extra.Name
 	}
 	return s
+}
+
+// Promote carries out lines.Promote. It does not wait.
+func (m *Merger) Promote() {
+	m.post(func() {
+		if m.own.HasEnded() { // otherwise SetOwn has come first
+			m.endOwnLocked()
+		}
+	})
+}
+
+// endOwnLocked lets the extra connection deliver, because the program's transport brings nothing
+// more.
+func (m *Merger) endOwnLocked() {
+	m.subs.WakeAll()
+	m.catchUpLocked()
+	if m.extra != nil {
+		m.extra.isOutdated = true
+	}
+	inDoubt := [2]bool{merge.Own: true}
+	m.routeRepliesLocked(inDoubt)
+	for _, s := range m.subs.Redial(time.Now()) {
+		s.unsubscribeExtraLocked()
+	}
+	m.saved.Add(m.subs.TakeSaved())
+	for _, s := range m.subs.All() {
+		s.Host.at[merge.Own].isAccepted = false
+		s.Host.isProtected.Store(false)
+	}
+	m.compareSoon()
+}
+
+// Facts has a merger's part of lines.Facts.
+type Facts struct{ HasSubs, HasNews, IsFull bool }
+
+// Facts returns the present facts. It does not wait.
+func (m *Merger) Facts() Facts {
+	return Facts{HasSubs: m.hasSubs.Load(), HasNews: m.hasNews.Load(), IsFull: m.isFull.Load()}
+}
+
+// Silence returns the timer that follows the messages of a line. It does not wait.
+func (m *Merger) Silence(side merge.Side) *liveness.SilenceTimer { return m.silence[side] }
+
+// Describe sets the merger's counters. It does not wait.
+func (m *Merger) Describe(stats *connection.Stats) {
+	stats.SecondLines = m.adopted.Load()
+	stats.Saved = m.saved.Load()
+}
+
+// do calls f with the merger locked.
+func (m *Merger) do(f func()) {
+	m.workMu.Lock()
+	defer m.workMu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f()
+}
+
+// post is like do, but does not wait. The calls keep their order.
+func (m *Merger) post(f func()) {
+	m.posted.add(func() { m.do(f) })
+}
+
+// catchUpLocked waits until each awake subscription has merged the messages that have arrived. It
+// releases mu meanwhile, so it must run within do.
+func (m *Merger) catchUpLocked() {
+	inputs := make([]*natsprivate.Input, 0, 2*len(m.subs.Awake()))
+	for _, s := range m.subs.Awake() {
+		for _, at := range s.Host.at {
+			if at.input != nil {
+				inputs = append(inputs, at.input)
+			}
+		}
+	}
+	m.mu.Unlock()
+	defer m.mu.Lock()
+	natsprivate.AwaitMerged(inputs)
 }
 
 // callQueue calls functions in order, in a goroutine that exists only while it has work.

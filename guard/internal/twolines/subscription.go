@@ -85,55 +85,6 @@ func (s *Subscription) subscribeAt(nc *nats.Conn, side merge.Side) (*natsprivate
 	return natsprivate.Subscribe(nc, s.subject, receive)
 }
 
-// onEnd calls f once, when sub has ended.
-func onEnd(sub *nats.Subscription, f func()) {
-	end := sync.OnceFunc(f)
-	sub.SetClosedHandler(func(string) { end() })
-	if !sub.IsValid() { // it has ended before it had the handler
-		end()
-	}
-}
-
-// finish is called after the last message.
-func (s *Subscription) finish() {
-	m := s.merger
-	m.do(func() { m.removeLocked(s) }) // onEnd may come only after Request.Done
-	if r := s.queue.LastRoute(); r != nil {
-		time.AfterFunc(replyWait, func() { r.Forget(s.own.Sub, m.nc) })
-	}
-}
-
-// Own returns the subscription on the program's connection. Its Unsubscribe, Drain, Pending and
-// Dropped cover both lines.
-func (s *Subscription) Own() *nats.Subscription { return s.own.Sub }
-
-// IsProtected reports whether both lines brought the same messages at the last comparison.
-func (s *Subscription) IsProtected() bool { return s.isProtected.Load() }
-
-// SetLimits sets the limits for the messages that wait for the handler. A negative value means no
-// limit.
-func (s *Subscription) SetLimits(messages, bytes int) {
-	s.queue.SetLimits(messages, bytes)
-	s.merger.do(s.limitInputsLocked)
-}
-
-func (s *Subscription) limitInputsLocked() {
-	for _, at := range s.at {
-		if at.input != nil {
-			at.input.MakeSpaceFor(s.queue)
-		}
-	}
-}
-
-// attachLocked records that nats.go has sent the SUB of a side.
-func (s *Subscription) attachLocked(side merge.Side, in *natsprivate.Input) {
-	s.at[side].input = in
-	// Only a later PING confirms the SUB. On a coarse clock, an earlier one may have the present
-	// time.
-	s.state.Sent(side, time.Now().Add(time.Nanosecond))
-	s.limitInputsLocked()
-}
-
 func (m *Merger) addLocked(s *Subscription) {
 	s.state = m.subs.Add(s, merge.Kind{Subject: s.subject, Lines: merge.Always})
 	s.attachLocked(merge.Own, s.own)
@@ -144,21 +95,13 @@ func (m *Merger) addLocked(s *Subscription) {
 	m.compareSoon()
 }
 
-// removeLocked is called when s has ended on the program's connection. A second call does nothing.
-func (m *Merger) removeLocked(s *Subscription) {
-	if s.state == nil {
-		return
-	}
-	s.leaveExtraLocked()
-	m.subs.Remove(s.state)
-	s.state = nil
-	s.at[merge.Own] = source{}
-	if len(m.subs.All()) == 0 {
-		m.hasSubs.Store(false)
-		m.protection.Gap.Add(m.subs.TakeGap())
-		m.updateProtectionLocked(merge.Facts{}, time.Now())
-	}
-	m.compareSoon()
+// attachLocked records that nats.go has sent the SUB of a side.
+func (s *Subscription) attachLocked(side merge.Side, in *natsprivate.Input) {
+	s.at[side].input = in
+	// Only a later PING confirms the SUB. On a coarse clock, an earlier one may have the present
+	// time.
+	s.state.Sent(side, time.Now().Add(time.Nanosecond))
+	s.limitInputsLocked()
 }
 
 // subscribeExtraLocked subscribes on the extra connection.
@@ -188,23 +131,36 @@ func (s *Subscription) subscribeExtraLocked() {
 	}()
 }
 
-// leaveExtraLocked makes the program's connection the only line of s.
-func (s *Subscription) leaveExtraLocked() {
-	s.state.LeaveSpare(time.Now())
-	s.unsubscribeExtraLocked()
+// SubscribePlain makes an ordinary subscription, and reports reason as long as it lasts. It needs
+// no private field, so an upgrade of nats.go does not break the program.
+func (m *Merger) SubscribePlain(r Request, reason error) (sub *nats.Subscription, err error) {
+	if r.Chan != nil {
+		sub, err = m.nc.ChanSubscribe(r.Subject, r.Chan)
+	} else {
+		sub, err = m.nc.Subscribe(r.Subject, r.Handler)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.countPlain(1, reason)
+	onEnd(sub, func() {
+		// Owned by the subscription. Ends at once. For a channel, nats.go holds its locks during
+		// onEnd.
+		go func() {
+			m.countPlain(-1, reason)
+			close(r.Done)
+		}()
+	})
+	return sub, nil
 }
 
-// unsubscribeExtraLocked ends s on the extra connection, after s.state has left it. Its later
-// messages are ignored.
-func (s *Subscription) unsubscribeExtraLocked() {
-	in := s.at[merge.Spare].input
-	s.at[merge.Spare] = source{}
-	s.isProtected.Store(false)
-	s.extraChanges++
-	if in != nil {
-		// Owned by the merger. Ends when no write holds the lock of the extra connection.
-		go func() { _ = in.Sub.Unsubscribe() }()
-	}
+func (m *Merger) countPlain(change int, reason error) {
+	m.do(func() {
+		now := time.Now()
+		m.plainSubs += change
+		facts := merge.Facts{Subs: m.plainSubs, Own: m.host.Servers(now).Own, Err: reason}
+		m.updateProtectionLocked(facts, now)
+	})
 }
 
 // receive merges a batch of messages. The callback of in calls it.
@@ -262,19 +218,6 @@ func (s *Subscription) mergeLocked(
 		}
 	}
 	return fresh, holds
-}
-
-// isNoResponders reports whether a message is a server's status 503. nats.go shows a status as the
-// header Status, which a publisher can set, too. Only the sizes differ.
-func isNoResponders(msg *nats.Msg) bool {
-	if len(msg.Data) > 0 || msg.Header.Get("Status") != "503" {
-		return false
-	}
-	size := len(msg.Subject) + len("NATS/1.0 503\r\n\r\n")
-	if subject := msg.Header.Get("Nats-Subject"); subject != "" {
-		size += len("Nats-Subject: \r\n") + len(subject)
-	}
-	return msg.Size() == size
 }
 
 // deliverLocked passes merged messages to the program, or drops them.
@@ -382,34 +325,91 @@ func (s *Subscription) acceptLocked(from merge.Side) {
 	}
 }
 
-// SubscribePlain makes an ordinary subscription, and reports reason as long as it lasts. It needs
-// no private field, so an upgrade of nats.go does not break the program.
-func (m *Merger) SubscribePlain(r Request, reason error) (sub *nats.Subscription, err error) {
-	if r.Chan != nil {
-		sub, err = m.nc.ChanSubscribe(r.Subject, r.Chan)
-	} else {
-		sub, err = m.nc.Subscribe(r.Subject, r.Handler)
+// finish is called after the last message.
+func (s *Subscription) finish() {
+	m := s.merger
+	m.do(func() { m.removeLocked(s) }) // onEnd may come only after Request.Done
+	if r := s.queue.LastRoute(); r != nil {
+		time.AfterFunc(replyWait, func() { r.Forget(s.own.Sub, m.nc) })
 	}
-	if err != nil {
-		return nil, err
-	}
-	m.countPlain(1, reason)
-	onEnd(sub, func() {
-		// Owned by the subscription. Ends at once. For a channel, nats.go holds its locks during
-		// onEnd.
-		go func() {
-			m.countPlain(-1, reason)
-			close(r.Done)
-		}()
-	})
-	return sub, nil
 }
 
-func (m *Merger) countPlain(change int, reason error) {
-	m.do(func() {
-		now := time.Now()
-		m.plainSubs += change
-		facts := merge.Facts{Subs: m.plainSubs, Own: m.host.Servers(now).Own, Err: reason}
-		m.updateProtectionLocked(facts, now)
-	})
+// removeLocked is called when s has ended on the program's connection. A second call does nothing.
+func (m *Merger) removeLocked(s *Subscription) {
+	if s.state == nil {
+		return
+	}
+	s.leaveExtraLocked()
+	m.subs.Remove(s.state)
+	s.state = nil
+	s.at[merge.Own] = source{}
+	if len(m.subs.All()) == 0 {
+		m.hasSubs.Store(false)
+		m.protection.Gap.Add(m.subs.TakeGap())
+		m.updateProtectionLocked(merge.Facts{}, time.Now())
+	}
+	m.compareSoon()
+}
+
+// leaveExtraLocked makes the program's connection the only line of s.
+func (s *Subscription) leaveExtraLocked() {
+	s.state.LeaveSpare(time.Now())
+	s.unsubscribeExtraLocked()
+}
+
+// unsubscribeExtraLocked ends s on the extra connection, after s.state has left it. Its later
+// messages are ignored.
+func (s *Subscription) unsubscribeExtraLocked() {
+	in := s.at[merge.Spare].input
+	s.at[merge.Spare] = source{}
+	s.isProtected.Store(false)
+	s.extraChanges++
+	if in != nil {
+		// Owned by the merger. Ends when no write holds the lock of the extra connection.
+		go func() { _ = in.Sub.Unsubscribe() }()
+	}
+}
+
+// Own returns the subscription on the program's connection. Its Unsubscribe, Drain, Pending and
+// Dropped cover both lines.
+func (s *Subscription) Own() *nats.Subscription { return s.own.Sub }
+
+// IsProtected reports whether both lines brought the same messages at the last comparison.
+func (s *Subscription) IsProtected() bool { return s.isProtected.Load() }
+
+// SetLimits sets the limits for the messages that wait for the handler. A negative value means no
+// limit.
+func (s *Subscription) SetLimits(messages, bytes int) {
+	s.queue.SetLimits(messages, bytes)
+	s.merger.do(s.limitInputsLocked)
+}
+
+func (s *Subscription) limitInputsLocked() {
+	for _, at := range s.at {
+		if at.input != nil {
+			at.input.MakeSpaceFor(s.queue)
+		}
+	}
+}
+
+// onEnd calls f once, when sub has ended.
+func onEnd(sub *nats.Subscription, f func()) {
+	end := sync.OnceFunc(f)
+	sub.SetClosedHandler(func(string) { end() })
+	if !sub.IsValid() { // it has ended before it had the handler
+		end()
+	}
+}
+
+// isNoResponders reports whether a message is a server's status 503. nats.go shows a status as the
+// header Status, which a publisher can set, too. Only the sizes differ.
+func isNoResponders(msg *nats.Msg) bool {
+	if len(msg.Data) > 0 || msg.Header.Get("Status") != "503" {
+		return false
+	}
+	size := len(msg.Subject) + len("NATS/1.0 503\r\n\r\n")
+	if subject := msg.Header.Get("Nats-Subject"); subject != "" {
+		size += len("Nats-Subject: \r\n") + len(subject)
+	}
+	return msg.Size() == size
 }
