@@ -20,7 +20,7 @@
 //  3. Search for a spare line or a probe, and choose the scope (spare.go).
 //  4. Send PINGs, and compare the lines (spare.go).
 //  5. Close or leave the own line, or replace it (own.go). Before that, try a silent server again
-//     (recheck.go). outage.go has the deaf window, and outage.go the servers whose routes may lag.
+//     (stale.go). outage.go has the deaf window, and the servers whose routes may lag.
 //
 // A function whose name ends with OrWake also asks for a Tick at the time when its result changes.
 // So its place in a condition matters: call it only where the result is needed.

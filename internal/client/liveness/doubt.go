@@ -133,3 +133,35 @@ func (f FalseDoubts) Wait(now time.Time) time.Duration {
 	}
 	return DoubtWithoutSecond << min(f.until.Sub(now)/falseDoubtMemory, maxDoublings)
 }
+
+// maxPrompt is the longest time for a PONG that counts as prompt.
+const maxPrompt = time.Second
+
+// Answers describes the PONGs of a line. The zero value is for a line without any.
+type Answers struct {
+	Sent        time.Time     // of the last answered PING; the line has brought all that its server had at that time
+	Arrived     time.Time     // when its PONG arrived
+	PromptSince time.Time     // when the last late PONG arrived; the server's routes may still have had older messages
+	MinRTT      time.Duration // the shortest time that a PONG has taken
+}
+
+// Add records the PONG for a PING that was sent at the time sent.
+func (a *Answers) Add(sent, now time.Time) {
+	rtt := now.Sub(sent)
+	if a.Sent.IsZero() || rtt < a.MinRTT {
+		a.MinRTT = rtt
+	}
+	if rtt > a.MinRTT+maxPrompt {
+		a.PromptSince = now
+	}
+	a.Sent = sent
+	a.Arrived = now
+}
+
+// DueBefore returns the time before which each message has had the time wait to arrive on the line, or the zero time.
+func (a Answers) DueBefore(wait time.Duration) time.Time {
+	if t := a.Sent.Add(time.Nanosecond - wait); t.After(a.PromptSince) {
+		return t
+	}
+	return time.Time{}
+}

@@ -9,6 +9,18 @@ import (
 	"vigil/internal/moment"
 )
 
+const (
+	// poolSize limits the burst of repeats that a service gets when it pauses.
+	poolSize = 4
+	// repeatsPerAnswer lets the repeats multiply after an outage, even if half of them are still lost.
+	repeatsPerAnswer = 3
+	// probeInterval is how often an empty pool allows a repeat, which finds out whether an outage is over.
+	probeInterval = 500 * time.Millisecond
+	// maxGapWaits limits the gap between two late answers of a short queue, in units of wait. The service also handles
+	// earlier repeats, and their answers are not seen. In a longer queue, the gap can be as long as that queue.
+	maxGapWaits = 8
+)
+
 // history has the recent events of all calls on a connection. It decides whether a copy could lengthen a queue.
 type history struct {
 	late     lateAnswers
@@ -83,18 +95,6 @@ func (h *history) holdUntil(started time.Time, wait time.Duration) time.Time {
 func (h *history) needsProbe(now time.Time) bool {
 	return now.Sub(h.lastCall) >= retryWait
 }
-
-const (
-	// poolSize limits the burst of repeats that a service gets when it pauses.
-	poolSize = 4
-	// repeatsPerAnswer lets the repeats multiply after an outage, even if half of them are still lost.
-	repeatsPerAnswer = 3
-	// probeInterval is how often an empty pool allows a repeat, which finds out whether an outage is over.
-	probeInterval = 500 * time.Millisecond
-	// maxGapWaits limits the gap between two late answers of a short queue, in units of wait. The service also handles
-	// earlier repeats, and their answers are not seen. In a longer queue, the gap can be as long as that queue.
-	maxGapWaits = 8
-)
 
 // lateAnswers describes the latest answers on a connection that took longer than the wait of their calls. They show that
 // a service has a queue. A repeat would only make that queue longer.
