@@ -21,29 +21,32 @@
 //
 // Each attempt of a search counts for the server's max_connections for a moment.
 //
-// # Files
+// # A session
 //
-//	proxy      accepts clients
-//	stop       counts what a stop loses
-//	session    one client and its server, from INFO to the end
-//	operations what a session does with the operations that are not messages
-//	watch      detects a stale server, and a client that hangs
-//	driver     carries out the decisions of package lines: to search for a server, and to leave one
-//	leave      ends a session that still works: in lame duck mode, and when the proxy stops
-//	relay      passes operations from one peer to the other
-//	peer       one connection: writes whole operations, and is a liveness.Conn
-//	server     a peer with the facts of its INFO
-//	spool      keeps a client's last data for a paused server that was left
-//	memory     the limits for all sessions together
-//	pings      decides who gets a PONG
-//	servers    the list of servers
-//	failure    decides which failures count against a server, and for how long
-//	dial       connects to a server; check does that once, for --check
-//	info       changes a server's INFO for the client
-//	refusal    the errors for input that the proxy does not accept; servererror reads those of a server
-//	status     follows each client from one session to the next, and emits events
-//	gap        collects the facts of a deaf window; subscriptions has those of the SUBs and UNSUBs
-//	roster     decides which sockets have a program behind them; census has their numbers
-//	absent     pairs a client that reconnects with its deaf window
-//	report     the state of all clients, for package health
+// Proxy.accept starts session.run for each client. That gets a server from dialer.findWithRoom, and calls session.serve.
+//
+//	relayClient, relayServer   one goroutine for each direction; they handle the operations that are not messages
+//	relay.next                 reads, and passes the messages to peer.send
+//	peer.takePong              decides whether a PONG is for the proxy or for the other peer
+//	session.end                is called when either direction has ended
+//	session.finish             reports the messages that may not have arrived
+//
+// # A server is silent
+//
+//	session.watchServer            detects that the connection is stale
+//	driver.step                    passes that to the lines.Machine; driver.do carries out its actions
+//	status.lose                    begins the client's deaf window, a gap, and emits EventLost
+//	driver.startSearch             finds a server that answers
+//	session.leaveServer            ends the session; a spool keeps the client's last data if the server may be paused
+//	status.end                     keeps the gap among the absentees
+//	peer.closeWrite                sends a FIN to the client, which reconnects and gets a new session
+//	status.login                   gives the gap to that session
+//	session.confirmSubscriptions   waits for the client's SUBs, and then for the server's PONG
+//	status.resume                  emits EventResumed
+//
+// # Other flows
+//
+// session.leaveLameDuck and session.awaitStop end a session that still works. shutdown.result reports what a stop has lost.
+// session.awaitHang detects a client that hangs. Proxy.Report has the state of all clients, for package health. Check
+// connects to each server once, for --check.
 package proxy
