@@ -382,7 +382,7 @@ func TestMovingBeforeTheClusterHasTheSubscription(t *testing.T) {
 // When the client has ended its subscriptions on a lame duck, the echo probes do not come back.
 // That must not close the connection, and the PINGs after the probes must not keep it open.
 func TestRoutedProbeWhileMoving(t *testing.T) {
-	inCluster(t, Config{RoutedProbe: minEchoProbe}, func(c *cluster) {
+	inCluster(t, Config{RoutedProbe: minEchoInterval}, func(c *cluster) {
 		c.net.Delay(address, 50*time.Millisecond)
 		c.net.Delay("other:4222", 10*time.Millisecond)
 		time.Sleep(time.Second)

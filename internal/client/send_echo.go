@@ -9,10 +9,10 @@ import (
 	"vigil/internal/wire"
 )
 
-// echoProbe is the state for Config.RoutedProbe. A server may answer PINGs and yet deliver no messages. So the client
+// echoCheck is the state for Config.RoutedProbe. A server may answer PINGs and yet deliver no messages. So the client
 // publishes messages to an inbox of its own, each followed by a PING. The server delivers the message before it sends
 // the PONG. If the message has not arrived when the PONG does, it is lost.
-type echoProbe struct {
+type echoCheck struct {
 	subject      string        // the inbox
 	lastReturned atomic.Uint64 // number of the last message that came back
 
@@ -26,31 +26,31 @@ type echoProbe struct {
 const maxEchoesLost = 2
 
 // handleMessage is the handler of the inbox.
-func (p *echoProbe) handleMessage(op *wire.Op) {
+func (e *echoCheck) handleMessage(op *wire.Op) {
 	if n, err := strconv.ParseUint(string(op.Payload()), 10, 64); err == nil {
-		p.lastReturned.Store(n)
+		e.lastReturned.Store(n)
 	}
 }
 
 // appendMessage appends the next message to the inbox. It returns the message's number, and the size of its control
 // line. mu is held.
-func (p *echoProbe) appendMessage(dst []byte) (ops []byte, number uint64, lineSize int) {
-	p.lastSent++
-	payload := strconv.AppendUint(nil, p.lastSent, 10)
-	return wire.AppendPub(dst, p.subject, "", payload), p.lastSent, lengthOfPub(len(p.subject), 0, 0, len(payload))
+func (e *echoCheck) appendMessage(dst []byte) (ops []byte, number uint64, lineSize int) {
+	e.lastSent++
+	payload := strconv.AppendUint(nil, e.lastSent, 10)
+	return wire.AppendPub(dst, e.subject, "", payload), e.lastSent, lengthOfPub(len(e.subject), 0, 0, len(payload))
 }
 
 // handlePong is called with the PONG after message n. It returns a loss if too many messages did not come back. mu is
 // held.
-func (p *echoProbe) handlePong(n uint64) *connection.Loss {
-	if p.lastReturned.Load() >= n {
-		p.lost = 0
+func (e *echoCheck) handlePong(n uint64) *connection.Loss {
+	if e.lastReturned.Load() >= n {
+		e.lost = 0
 		return nil
 	}
-	p.lost++
-	if p.lost < maxEchoesLost {
+	e.lost++
+	if e.lost < maxEchoesLost {
 		return nil
 	}
-	p.lost = 0
+	e.lost = 0
 	return &connection.Loss{Cause: connection.CauseNotDelivering, Err: fmt.Errorf("%d messages to ourselves in a row did not come back", maxEchoesLost)}
 }
