@@ -15,12 +15,16 @@
 // Step records the event, and then applies the same rules in the same order. So there is no table
 // of states and events.
 //
-//  1. Close a spare line that is useless (spare.go).
-//  2. After a comparison, choose between the lines (move.go).
-//  3. Search for a spare line or a probe, and choose the scope (spare.go).
-//  4. Send PINGs, and compare the lines (spare.go).
-//  5. Close or leave the own line, or replace it (own.go). Before that, try a silent server again
-//     (stale.go). outage.go has the deaf window, and the servers whose routes may lag.
+//  1. dropUselessSpare closes a spare line that is useless.
+//  2. judge chooses between the lines, after a comparison.
+//  3. provideSpare chooses the scope, and searches for a spare line or a probe.
+//  4. askEarly sends PINGs, and compare compares the lines.
+//  5. endOwn closes or leaves the own line. For a stale line it calls endStale, which first tries
+//     the silent server again.
+//  6. replaceOwn promotes the spare line, or searches for one. It runs in place of rules 3 to 5
+//     while a host that adopts has no own line.
+//
+// lose begins an outage, and resume reports its end with the deaf window.
 //
 // A function whose name ends with OrWake also asks for a Tick at the time when its result changes.
 // So its place in a condition matters: call it only where the result is needed.

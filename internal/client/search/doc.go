@@ -1,12 +1,13 @@
 // Package search finds a server that answers, for the clients, the guard and the proxy. Package lines decides when to search.
 // Each host supplies its servers in its own order, and its own attempt: a login, or only the wait for INFO.
 //
-//	search     makes the attempts that the plan wants, several at a time
-//	attempt    one attempt, and what happens if it is late
-//	timeouts   decides when an attempt is late, and when it fails
-//	plan       decides which server to try, and when
-//	backoff    decides how long to wait after a failure, by the work that the attempt has cost the server
-//	slots      limits the logins that doubts cause in a process
-//	resolver   finds the addresses of the servers, also while DNS does not answer
-//	info       reads a server's first line
+// [Search.Run] makes several attempts at a time, and ends with the first connection:
+//
+//  1. beginIfDue gets the servers. A [Resolver] can supply their addresses, also while DNS does not answer.
+//  2. [Plan.Next] decides which server to try, and when.
+//  3. try makes the attempt in a goroutine, and reports when it is late or has ended. [ReadInfo] reads a server's first line.
+//  4. [Plan.Fail] records a failure. The [Backoff] after it depends on the work that the attempt has cost the server.
+//  5. discardRest waits for the other attempts, and closes their connections.
+//
+// loginSlots limits the logins that doubts cause in a process.
 package search
