@@ -1,13 +1,13 @@
-// Package lines decides which connections a host keeps. A host is one of Vigil's clients, a guarded
-// connection of nats.go, or a session of the proxy. The package does no I/O and reads no clock.
-// Each host has a driver, which passes events to a Machine and carries out its actions. Messages
-// never pass through the machine: see merge.Set.
+// Package lines decides which connections to keep, for one of Vigil's clients, a guarded connection
+// of nats.go, or a session of the proxy. The package does no I/O and reads no clock. Each of the
+// three has a driver, which passes events to a Machine and carries out its actions. Messages never
+// pass through the machine: see merge.Set.
 //
 // # Words
 //
 //	own line     The connection on which the program publishes.
 //	spare line   A connection to another server. It has the subscriptions of its merge.Scope.
-//	probe        An answer of a server, for a host whose client library must dial by itself.
+//	candidate    A server that has answered, for a driver whose client library must dial by itself.
 //	adopt        To make the spare line the own line.
 //
 // # Rules
@@ -17,12 +17,12 @@
 //
 //  1. dropUselessSpare closes a spare line that is useless.
 //  2. judge chooses between the lines, after a comparison.
-//  3. provideSpare chooses the scope, and searches for a spare line or a probe.
+//  3. provideSpare chooses the scope, and searches for a spare line or a candidate.
 //  4. askEarly sends PINGs, and compare compares the lines.
 //  5. endOwn closes or leaves the own line. For a stale line it calls endStale, which first tries
 //     the silent server again.
 //  6. replaceOwn promotes the spare line, or searches for one. It runs in place of rules 3 to 5
-//     while a host that adopts has no own line.
+//     while a driver that adopts has no own line.
 //
 // lose begins an outage, and resume reports its end with the deaf window.
 //
@@ -40,7 +40,7 @@
 //	leaving                    all                the last PONG, or no progress
 //	absent                                        Promote, or the client library's next connection
 //
-// A host that adopts misses nothing in a move:
+// A driver that adopts misses nothing in a move:
 //
 //	own line     ──messages────────────── PING ── PONG ─────────────── UNSUB, PING ── PONG
 //	                              │ overlap │       │ in step     │                    │

@@ -135,13 +135,13 @@ func (m *Machine) continueMove() {
 	}
 }
 
-// leave asks the host to leave the own line. The host may refuse if it has a new subscription.
+// leave asks the driver to leave the own line. The driver may refuse if it has a new subscription.
 func (m *Machine) leave(loss *connection.Loss) {
 	m.own.leaveLoss = loss
 	m.do(Action{Kind: Leave, Loss: loss})
 }
 
-// forceLeave is like leave, but the host must not refuse.
+// forceLeave is like leave, but the driver must not refuse.
 func (m *Machine) forceLeave(loss *connection.Loss) {
 	m.own.leaveLoss = loss
 	m.do(Action{Kind: Leave, Loss: loss, IsForced: true})

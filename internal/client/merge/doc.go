@@ -16,7 +16,7 @@
 // be wrong to deliver the copy that arrives first: the lines begin at different messages, and a route between two
 // servers can stall for a long time. Both would cause duplicates while nothing has failed.
 //
-// A Merge is for one subscription. A Set has those of a host, and sums them up for package lines.
+// A Merge is for one subscription. A Set has those of a caller, and sums them up for package lines.
 //
 // # Words
 //

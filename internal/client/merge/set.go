@@ -9,7 +9,7 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// Side selects one of a host's two connections. "Main" and "second" are roles within the merge of one subscription.
+// Side selects one of a caller's two connections. "Main" and "second" are roles within the merge of one subscription.
 type Side uint8
 
 const (
@@ -46,10 +46,10 @@ func (s Scope) includes(l Lines) bool {
 	return s >= [...]Scope{Always: AlwaysScope, OnDoubt: DoubtScope, OnLeave: LeaveScope}[l]
 }
 
-// Set has the subscriptions of a host, on its two lines. H is the host's state for a subscription, and M is a held
+// Set has the subscriptions of a caller, on its two lines. H is the caller's state for a subscription, and M is a held
 // message. A Set is not safe for concurrent use.
 //
-// A comparison has four steps, so that a host can take its locks between them: Begin, Cover, Compare and Finish. They need
+// A comparison has four steps, so that a caller can take its locks between them: Begin, Cover, Compare and Finish. They need
 // time only for the subscriptions that are awake. The others rest until a message arrives or a line changes.
 type Set[H, M any] struct {
 	deliver func(H, *M)
@@ -71,8 +71,8 @@ type Set[H, M any] struct {
 func NewSet[H, M any](deliver func(H, *M)) *Set[H, M] { return &Set[H, M]{deliver: deliver} }
 
 // Add adds a subscription. Call Sub.Sent for its own line next.
-func (t *Set[H, M]) Add(host H, kind Kind) *Sub[H, M] {
-	s := &Sub[H, M]{Host: host, kind: kind, set: t, index: len(t.all)}
+func (t *Set[H, M]) Add(state H, kind Kind) *Sub[H, M] {
+	s := &Sub[H, M]{Host: state, kind: kind, set: t, index: len(t.all)}
 	t.all = append(t.all, s)
 	s.Wake()
 	return s
@@ -118,10 +118,10 @@ type Round struct {
 	Scope    Scope
 	HasSpare bool    // there is a spare line that may get subscriptions
 	InDoubt  [2]bool // by Side
-	// IsOwnLost makes the spare line deliver even without a message in common. It is for a host that may wait long for its
+	// IsOwnLost makes the spare line deliver even without a message in common. It is for a caller that may wait long for its
 	// next connection.
 	IsOwnLost bool
-	// DelaysGroups keeps queue groups from the spare line for now. The host sets it.
+	// DelaysGroups keeps queue groups from the spare line for now. The caller sets it.
 	DelaysGroups bool
 }
 
@@ -130,7 +130,7 @@ type Counts struct {
 	Subscribed  int // both lines have confirmed them
 	Incomplete  int // of those: the second line may lack messages from before its start
 	Unconfirmed int // they are in the scope, and the second server has neither confirmed nor refused them
-	Missing     int // they would miss messages until the host has reconnected
+	Missing     int // they would miss messages until the caller has reconnected
 	Waiting     int // they are old enough for a spare line, which does not exist
 	Groups      int // members of queue groups
 	Matched     int // their lines have had a message in common
@@ -161,7 +161,7 @@ func (c *Counts) add(other Counts, sign int) {
 // Summary is the result of a comparison, for all subscriptions. A time is zero if there is no such event.
 type Summary struct {
 	Counts
-	Protection Facts // the host adds its servers
+	Protection Facts // the caller adds its servers
 	Gap        Gap   // new since the last comparison
 
 	LastSubscribed time.Time // the latest confirmation of the spare line
@@ -183,7 +183,7 @@ type Summary struct {
 // HasAll reports whether the second line has everything that the main line has not delivered.
 func (s Summary) HasAll() bool { return s.Missing+s.Incomplete == 0 }
 
-// Begin begins a comparison. answers has the PONGs of each Side. The host must pass on all messages from before these PONGs
+// Begin begins a comparison. answers has the PONGs of each Side. The caller must pass on all messages from before these PONGs
 // before it calls Compare.
 func (t *Set[H, M]) Begin(r Round, answers [2]liveness.Answers, now time.Time) {
 	if r != t.round {
@@ -201,8 +201,8 @@ func (t *Set[H, M]) Begin(r Round, answers [2]liveness.Answers, now time.Time) {
 	}
 }
 
-// Cover applies the scope. It returns the subscriptions for which the host must send a SUB or an UNSUB on the spare line.
-// After a SUB, the host calls Sub.Sent or Sub.Confirm.
+// Cover applies the scope. It returns the subscriptions for which the caller must send a SUB or an UNSUB on the spare line.
+// After a SUB, call Sub.Sent or Sub.Confirm.
 func (t *Set[H, M]) Cover(now time.Time) (subscribe, unsubscribe []H) {
 	for _, s := range t.awake {
 		isWanted, spare := s.isWanted(), &s.at[Spare]
@@ -275,9 +275,9 @@ func (t *Set[H, M]) Promote(now time.Time) Gap {
 	return t.TakeGap()
 }
 
-// Redial is for a host that cannot promote. Call it when all messages of the own line have arrived, and none of the next
+// Redial is for a caller that cannot promote. Call it when all messages of the own line have arrived, and none of the next
 // one. The spare line becomes the main line of the subscriptions that it has confirmed, and the next own line joins it.
-// The host must unsubscribe the others there, because a second line must begin after the main one.
+// The caller must unsubscribe the others there, because a second line must begin after the main one.
 func (t *Set[H, M]) Redial(now time.Time) (unsubscribe []H) {
 	for _, s := range t.all {
 		s.endLine(Own, now)

@@ -21,7 +21,7 @@ type Kind struct {
 type Source struct {
 	ConfirmedAt time.Time // when the PONG after the SUB was handled, or zero
 	Refusal     error     // of the server, or nil
-	IsRequested bool      // the host was asked to send the SUB, or has sent it
+	IsRequested bool      // the caller was asked to send the SUB, or has sent it
 
 	sentAt time.Time
 }

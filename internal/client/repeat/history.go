@@ -14,8 +14,8 @@ const (
 	poolSize = 4
 	// repeatsPerAnswer lets the repeats multiply after an outage, even if half of them are still lost.
 	repeatsPerAnswer = 3
-	// probeInterval is how often an empty pool allows a repeat, which finds out whether an outage is over.
-	probeInterval = 500 * time.Millisecond
+	// trialInterval is how often an empty pool allows a repeat, which finds out whether an outage is over.
+	trialInterval = 500 * time.Millisecond
 	// maxGapWaits limits the gap between two late answers of a short queue, in units of wait. The service also handles
 	// earlier repeats, and their answers are not seen. In a longer queue, the gap can be as long as that queue.
 	maxGapWaits = 8
@@ -91,8 +91,8 @@ func (h *history) holdUntil(started time.Time, wait time.Duration) time.Time {
 	return moment.Max(nextAnswerBy, h.late.holdUntil(started))
 }
 
-// needsProbe reports whether a repeat must find out if an outage is over. A new call does that at no cost.
-func (h *history) needsProbe(now time.Time) bool {
+// needsTrial reports whether a repeat must find out if an outage is over. A new call does that at no cost.
+func (h *history) needsTrial(now time.Time) bool {
 	return now.Sub(h.lastCall) >= retryWait
 }
 

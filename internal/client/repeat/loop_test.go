@@ -111,7 +111,7 @@ func TestBesideAPlainLoop(t *testing.T) {
 			took := c.age() - loopTook
 			limit := loopTook + s
 			if tc.isPaused { // the service also handles the repeats of its pause
-				limit += time.Duration(poolSize+tc.outage/probeInterval) * tc.work
+				limit += time.Duration(poolSize+tc.outage/trialInterval) * tc.work
 			}
 			if failed > 0 || took > limit {
 				t.Errorf("%d calls failed, and the last one ended after %v; the loop needs %v", failed, took, loopTook)

@@ -144,7 +144,7 @@ func TestSweepOfPauses(t *testing.T) {
 		run(t, fmt.Sprint(seed), func(t *testing.T, c *fakeConn) {
 			lastCall := time.Duration(s.calls-1) * s.gap
 			withoutCalls := max(0, s.outage+s.work-lastCall)
-			limit := poolSize + int(withoutCalls/probeInterval)
+			limit := poolSize + int(withoutCalls/trialInterval)
 			got := s.play(time.Hour, c.way)
 			if inPause := got.copies - got.lateCopies; inPause > limit {
 				t.Errorf("%+v: %d copies in the pause, want at most %d", s, inPause, limit)

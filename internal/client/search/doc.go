@@ -1,5 +1,5 @@
 // Package search finds a server that answers, for the clients, the guard and the proxy. Package lines decides when to search.
-// Each host supplies its servers in its own order, and its own attempt: a login, or only the wait for INFO.
+// Each caller supplies its servers in its own order, and its own attempt: a login, or only the wait for INFO.
 //
 // [Search.Run] makes several attempts at a time, and ends with the first connection:
 //
