@@ -248,7 +248,7 @@ func TestCloseRightAfterConnectCountsNothing(t *testing.T) {
 	})
 }
 
-// The program's own server is frozen, so the request and its reply use the extra connection.
+// The program's own server is frozen, so the request and its reply use the spare connection.
 func TestCloseIncludesRepliesOnTheExtraConnection(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()

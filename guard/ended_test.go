@@ -18,7 +18,7 @@ import (
 func TestClosedStaysClosed(t *testing.T) {
 	g := &guard{inUse: new(transport.Conn)}
 	g.current.State = connection.StateClosed
-	transportHost{g}.OnState(g.inUse, heartbeat.StateAlive, time.Now())
+	transportOwner{g}.OnState(g.inUse, heartbeat.StateAlive, time.Now())
 	if g.current.State != connection.StateClosed {
 		t.Errorf("closed, and then %v", g.current.State)
 	}

@@ -51,10 +51,10 @@ type Subscription struct {
 // a deaf window reports discarded messages, or a guess about equal ones. The guard moves nats.go
 // away from a server that answers only with proof that both connections carry one flow of messages.
 //
-// # The extra connection
+// # The second line
 //
-// All these subscriptions share one extra connection. It has the program's options, but none of its
-// handlers.
+// All these subscriptions share one connection to the second server. It has the program's options,
+// but none of its handlers.
 //
 //   - It is replaced after a reconnect because the new login may have other permissions.
 //   - The guard closes it if a connection limit refuses the trial login or nats.go.
@@ -128,7 +128,7 @@ func (g *guard) mergerFor(nc *nats.Conn) *twolines.Merger {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.merger.Load() == nil {
-		g.merger.Store(twolines.NewMerger(mergerHost{g}, nc, g.latest))
+		g.merger.Store(twolines.NewMerger(mergerOwner{g}, nc, g.latest))
 	}
 	return g.merger.Load()
 }
@@ -192,19 +192,19 @@ func (s *Subscription) SetPendingLimits(messages, bytes int) error {
 	return nil
 }
 
-// mergerHost is a guard as a twolines.Host. That interface describes the methods.
-type mergerHost struct{ *guard }
+// mergerOwner is a guard as a twolines.Owner. That interface describes the methods.
+type mergerOwner struct{ *guard }
 
-func (g mergerHost) Tick()                         { g.tick() }
-func (g mergerHost) Done() <-chan struct{}         { return g.client.Done() }
-func (g mergerHost) OnSlow(sub *nats.Subscription) { g.drops.add(sub) }
+func (g mergerOwner) Tick()                         { g.tick() }
+func (g mergerOwner) Done() <-chan struct{}         { return g.client.Done() }
+func (g mergerOwner) OnSlow(sub *nats.Subscription) { g.drops.add(sub) }
 
-func (g mergerHost) Track(sub *nats.Subscription, handled func() int64) (untrack func()) {
+func (g mergerOwner) Track(sub *nats.Subscription, handled func() int64) (untrack func()) {
 	g.stalls.add(sub, handled)
 	return func() { g.stalls.remove(sub) }
 }
 
-func (g mergerHost) Servers(now time.Time) twolines.Servers {
+func (g mergerOwner) Servers(now time.Time) twolines.Servers {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return twolines.Servers{
@@ -217,7 +217,7 @@ func (g mergerHost) Servers(now time.Time) twolines.Servers {
 	}
 }
 
-func (g mergerHost) SetStatus(s twolines.Status, e *connection.Event) {
+func (g mergerOwner) SetStatus(s twolines.Status, e *connection.Event) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.current.Protection = s.Protection
@@ -232,7 +232,7 @@ func (g mergerHost) SetStatus(s twolines.Status, e *connection.Event) {
 	}
 }
 
-func (g mergerHost) OnCompared(sum merge.Summary, isWaiting bool) {
+func (g mergerOwner) OnCompared(sum merge.Summary, isWaiting bool) {
 	g.step(lines.Event{Kind: lines.Compared, Summary: sum, IsWaiting: isWaiting})
 }
 
@@ -245,7 +245,7 @@ var (
 		connection.ErrNoSecondServer)
 )
 
-// obstacleLocked returns the reason why no extra connection can help, or nil.
+// obstacleLocked returns the reason why no spare connection can help, or nil.
 func (g *guard) obstacleLocked() error {
 	known := &g.known
 	switch {

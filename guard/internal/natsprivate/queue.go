@@ -37,7 +37,7 @@ type Queue struct {
 // delivery is a merged message, or a barrier.
 type delivery struct {
 	msg     *nats.Msg
-	route   *ReplyRoute // set for a request that the extra connection has got, too
+	route   *ReplyRoute // set for a request that the spare connection has got, too
 	barrier *barrier    // set in place of msg
 }
 

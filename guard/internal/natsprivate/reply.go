@@ -12,16 +12,16 @@ import (
 // reply only on a connection that has got the request. So a reply uses the connection that has
 // brought the request, as long as that one works.
 
-// Replies describes the extra connection for Queue.Add. It is zero without such a connection.
+// Replies describes the spare connection for Queue.Add. It is zero without such a connection.
 type Replies struct {
 	Route  *ReplyRoute
 	HasAll bool // it also gets each request that the program's connection brings
 }
 
-// routeFor returns nil unless msg is a request that the extra connection may answer.
+// routeFor returns nil unless msg is a request that the spare connection may answer.
 func (r Replies) routeFor(msg *nats.Msg, own *nats.Subscription) *ReplyRoute {
-	isAtExtra := msg.Sub != own || r.HasAll
-	if msg.Reply != "" && isAtExtra {
+	isAtSpare := msg.Sub != own || r.HasAll
+	if msg.Reply != "" && isAtSpare {
 		return r.Route
 	}
 	return nil
@@ -29,21 +29,21 @@ func (r Replies) routeFor(msg *nats.Msg, own *nats.Subscription) *ReplyRoute {
 
 // bind sets Msg.Sub, just before the program gets the message.
 func (d delivery) bind(own *nats.Subscription) *nats.Msg {
-	isFromExtra := d.msg.Sub != own
+	isFromSpare := d.msg.Sub != own
 	d.msg.Sub = own
 	if d.route == nil {
 		return d.msg
 	}
-	if isFromExtra || d.route.isPreferred.Load() {
+	if isFromSpare || d.route.isPreferred.Load() {
 		d.msg.Sub = d.route.standInFor(own)
 	}
 	return d.msg
 }
 
-// ReplyRoute sends replies on an extra connection, until Use selects another one. That also changes
+// ReplyRoute sends replies on a spare connection, until Use selects another one. That also changes
 // the replies to messages that the program has got before.
 type ReplyRoute struct {
-	extra       *nats.Conn
+	spare       *nats.Conn
 	isPreferred atomic.Bool
 	hasRequests atomic.Bool
 
@@ -56,10 +56,10 @@ type ReplyRoute struct {
 	standIns map[*nats.Subscription]*nats.Subscription
 }
 
-// NewReplyRoute returns the route of an extra connection.
-func NewReplyRoute(extra *nats.Conn) *ReplyRoute {
+// NewReplyRoute returns the route of a spare connection.
+func NewReplyRoute(spare *nats.Conn) *ReplyRoute {
 	standIns := make(map[*nats.Subscription]*nats.Subscription)
-	return &ReplyRoute{extra: extra, via: extra, standIns: standIns}
+	return &ReplyRoute{spare: spare, via: spare, standIns: standIns}
 }
 
 // SetPreferred selects whether the route is also used for requests that the program's connection
@@ -112,6 +112,6 @@ func (r *ReplyRoute) flush() {
 	wasUsed := len(r.standIns) > 0
 	r.mu.Unlock()
 	if wasUsed {
-		_ = r.extra.FlushTimeout(time.Second) // it may be closed
+		_ = r.spare.FlushTimeout(time.Second) // it may be closed
 	}
 }

@@ -15,11 +15,12 @@ import (
 	"vigil/internal/client/merge"
 )
 
-// Host is the owner of a Merger. Its methods must not wait for nats.go's lock.
-type Host interface {
+// Owner finds the spare connection for a Merger, and decides when to compare the lines.
+// Its methods must not wait for nats.go's lock.
+type Owner interface {
 	// Tick is called when Merger.Facts have changed, or a line has been silent for too long.
 	Tick()
-	// Servers returns the host's part of the facts for the protection.
+	// Servers returns the owner's part of the facts for the protection.
 	Servers(now time.Time) Servers
 	// SetStatus gets the protection, and an event for the program or nil.
 	SetStatus(Status, *connection.Event)
@@ -35,14 +36,14 @@ type Host interface {
 	Done() <-chan struct{}
 }
 
-// Servers has the host's knowledge of the cluster.
+// Servers has the owner's knowledge of the cluster.
 type Servers struct {
 	Own        string   // the name of the program's server
 	IsStarting bool     // the first connection is not reported yet, so no search has failed
 	IsOwnKnown bool     // a search could recognize that server
 	Silent     []string // servers that were left recently because they were silent
 	SearchErr  error    // why a second server refuses the login, or nil
-	Obstacle   error    // why no extra connection can help, or nil
+	Obstacle   error    // why no spare connection can help, or nil
 }
 
 // Status has the fields of connection.Status that a Merger sets.
@@ -56,7 +57,7 @@ type Status struct {
 // no running timer.
 type Merger struct {
 	// Fixed after construction.
-	host    Host
+	owner   Owner
 	nc      *nats.Conn
 	silence [2]*liveness.SilenceTimer // by merge.Side
 
@@ -75,18 +76,18 @@ type Merger struct {
 	subs       *merge.Set[*Subscription, *nats.Msg]
 	plainSubs  int                 // from SubscribePlain, until they end
 	own        *transport.Conn     // nats.go's latest transport
-	extra      *Extra              // nil without one
-	open       map[*Extra]struct{} // extra, and earlier ones that are still open for replies
+	spare      *Spare              // nil without one
+	open       map[*Spare]struct{} // spare, and earlier ones that are still open for replies
 	protection merge.Protection
 	hasDenial  bool // some subscription has got a permission violation since the last comparison
 }
 
 // NewMerger returns the merger of nc, whose latest transport is own. It does not wait.
-func NewMerger(host Host, nc *nats.Conn, own *transport.Conn) *Merger {
-	m := &Merger{host: host, nc: nc, own: own, open: make(map[*Extra]struct{})}
+func NewMerger(owner Owner, nc *nats.Conn, own *transport.Conn) *Merger {
+	m := &Merger{owner: owner, nc: nc, own: own, open: make(map[*Spare]struct{})}
 	m.subs = merge.NewSet(func(s *Subscription, held **nats.Msg) { m.deliverLocked(s, *held) })
 	for side := range m.silence {
-		m.silence[side] = liveness.NewSilenceTimer(host.Tick)
+		m.silence[side] = liveness.NewSilenceTimer(owner.Tick)
 	}
 	return m
 }
@@ -100,15 +101,15 @@ func (m *Merger) SetOwn(c *transport.Conn) {
 	})
 }
 
-// compareSoon requests a comparison from the host, after a change.
+// compareSoon requests a comparison from the owner, after a change.
 func (m *Merger) compareSoon() {
 	hadNews := m.hasNews.Swap(true)
 	if !hadNews {
-		m.host.Tick()
+		m.owner.Tick()
 	}
 }
 
-// Compare carries out lines.Compare, and ends with Host.OnCompared. It does not wait.
+// Compare carries out lines.Compare, and ends with Owner.OnCompared. It does not wait.
 func (m *Merger) Compare(round merge.Round) {
 	m.post(func() { m.compareLocked(round) })
 }
@@ -117,7 +118,7 @@ func (m *Merger) compareLocked(round merge.Round) {
 	m.hasNews.Store(false)
 	m.isFull.Store(false)
 	answers := m.answersLocked()
-	if m.extra == nil { // Yield may have closed it
+	if m.spare == nil { // Yield may have closed it
 		round.HasSpare = false
 	}
 	m.routeRepliesLocked(round.InDoubt) // before a handler gets a held request
@@ -134,10 +135,10 @@ func (m *Merger) compareLocked(round merge.Round) {
 	}
 	subscribe, unsubscribe := m.subs.Cover(now)
 	for _, s := range subscribe {
-		s.subscribeExtraLocked()
+		s.subscribeSpareLocked()
 	}
 	for _, s := range unsubscribe {
-		s.unsubscribeExtraLocked()
+		s.unsubscribeSpareLocked()
 	}
 	sum := m.subs.Compare(now)
 	for _, s := range m.subs.Awake() {
@@ -151,8 +152,8 @@ func (m *Merger) answersLocked() (answers [2]liveness.Answers) {
 	if m.own != nil {
 		answers[merge.Own] = m.own.Answers()
 	}
-	if m.extra != nil {
-		answers[merge.Spare] = m.extra.Transport.Answers()
+	if m.spare != nil {
+		answers[merge.Spare] = m.spare.Transport.Answers()
 	}
 	return answers
 }
@@ -164,7 +165,7 @@ func (s *Subscription) inspectLocked() {
 	isDraining := s.own.Sub.IsDraining()
 	if isDraining || s.hasGap {
 		s.hasGap = false
-		s.leaveExtraLocked()
+		s.leaveSpareLocked()
 	}
 	if isDraining {
 		s.state.Drain()
@@ -182,14 +183,14 @@ func (s *Subscription) updateProtectedLocked() {
 	}
 }
 
-// reportLocked passes the result of a comparison to the host.
+// reportLocked passes the result of a comparison to the owner.
 func (m *Merger) reportLocked(round merge.Round, sum merge.Summary) {
 	now := time.Now()
-	servers := m.host.Servers(now)
+	servers := m.owner.Servers(now)
 	if !servers.IsOwnKnown {
 		sum.Waiting = 0 // so that no search begins yet
 	}
-	isBeforeSearch := m.extra == nil && sum.Waiting == 0
+	isBeforeSearch := m.spare == nil && sum.Waiting == 0
 	mayGetInStep := round.HasSpare || isBeforeSearch
 
 	f := sum.Protection
@@ -197,8 +198,8 @@ func (m *Merger) reportLocked(round merge.Round, sum merge.Summary) {
 	f.Own = servers.Own
 	f.SearchErr = servers.SearchErr
 	f.SilentServers = servers.Silent
-	if m.extra != nil {
-		f.Extra = m.extra.Name
+	if m.spare != nil {
+		f.Extra = m.spare.Name
 	}
 	if servers.Obstacle != nil {
 		f.RuleOut(servers.Obstacle)
@@ -207,7 +208,7 @@ func (m *Merger) reportLocked(round merge.Round, sum merge.Summary) {
 		m.protection.Gap.Add(sum.Gap)
 		m.updateProtectionLocked(f, now)
 	}
-	m.host.OnCompared(sum, m.protection.IsWaiting(now))
+	m.owner.OnCompared(sum, m.protection.IsWaiting(now))
 }
 
 func (m *Merger) updateProtectionLocked(f merge.Facts, now time.Time) {
@@ -216,13 +217,13 @@ func (m *Merger) updateProtectionLocked(f merge.Facts, now time.Time) {
 	if hasEvent {
 		event = &e
 	}
-	m.host.SetStatus(m.statusLocked(), event)
+	m.owner.SetStatus(m.statusLocked(), event)
 }
 
 func (m *Merger) statusLocked() Status {
 	s := Status{Protection: m.protection.State, ProtectionErr: m.protection.Err}
-	if m.extra != nil && m.hasSubs.Load() {
-		s.SecondLine = m.extra.Name
+	if m.spare != nil && m.hasSubs.Load() {
+		s.SecondLine = m.spare.Name
 	}
 	return s
 }
@@ -236,18 +237,18 @@ func (m *Merger) Promote() {
 	})
 }
 
-// endOwnLocked lets the extra connection deliver, because the program's transport brings nothing
+// endOwnLocked lets the spare connection deliver, because the program's transport brings nothing
 // more.
 func (m *Merger) endOwnLocked() {
 	m.subs.WakeAll()
 	m.catchUpLocked()
-	if m.extra != nil {
-		m.extra.isOutdated = true
+	if m.spare != nil {
+		m.spare.isOutdated = true
 	}
 	inDoubt := [2]bool{merge.Own: true}
 	m.routeRepliesLocked(inDoubt)
 	for _, s := range m.subs.Redial(time.Now()) {
-		s.unsubscribeExtraLocked()
+		s.unsubscribeSpareLocked()
 	}
 	m.saved.Add(m.subs.TakeSaved())
 	for _, s := range m.subs.All() {

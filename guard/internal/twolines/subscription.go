@@ -34,9 +34,9 @@ type Subscription struct {
 	// Guarded by merger.mu.
 	state *merge.Sub[*Subscription, *nats.Msg] // nil after the end
 	at    [2]source                            // by merge.Side
-	// extraChanges numbers the SUBs and UNSUBs on the extra connection, so that an outdated SUB is
+	// spareChanges numbers the SUBs and UNSUBs on the spare connection, so that an outdated SUB is
 	// undone.
-	extraChanges int
+	spareChanges int
 	hasGap       bool // nats.go has dropped messages before the merge, so the counts are wrong
 }
 
@@ -46,7 +46,7 @@ type source struct {
 	isAccepted bool               // a message has arrived, or the subscription was protected
 }
 
-// Subscribe subscribes on the program's connection. A later comparison adds the extra one.
+// Subscribe subscribes on the program's connection. A later comparison adds the spare one.
 // natsprivate.CheckWrites must have succeeded.
 func (m *Merger) Subscribe(r Request) (*Subscription, error) {
 	s := &Subscription{merger: m, subject: r.Subject}
@@ -63,7 +63,7 @@ func (m *Merger) Subscribe(r Request) (*Subscription, error) {
 			s.refuseLocked(merge.Own, errMayBeOverLimit)
 		}
 	})
-	untrack := m.host.Track(own.Sub, s.queue.Handled)
+	untrack := m.owner.Track(own.Sub, s.queue.Handled)
 	onEnd(own.Sub, func() {
 		untrack()
 		s.queue.Wake()
@@ -91,7 +91,7 @@ func (m *Merger) addLocked(s *Subscription) {
 	s.own.Start()
 	m.hasSubs.Store(true)
 	m.protection.Expect(time.Now())
-	m.host.SetStatus(m.statusLocked(), nil)
+	m.owner.SetStatus(m.statusLocked(), nil)
 	m.compareSoon()
 }
 
@@ -104,13 +104,13 @@ func (s *Subscription) attachLocked(side merge.Side, in *natsprivate.Input) {
 	s.limitInputsLocked()
 }
 
-// subscribeExtraLocked subscribes on the extra connection.
-func (s *Subscription) subscribeExtraLocked() {
+// subscribeSpareLocked subscribes on the spare connection.
+func (s *Subscription) subscribeSpareLocked() {
 	m := s.merger
-	nc := m.extra.Conn
-	s.extraChanges++
-	change := s.extraChanges
-	// Owned by the merger. Ends when no write holds the lock of the extra connection.
+	nc := m.spare.Conn
+	s.spareChanges++
+	change := s.spareChanges
+	// Owned by the merger. Ends when no write holds the lock of the spare connection.
 	go func() {
 		in, err := s.subscribeAt(nc, merge.Spare)
 		if err != nil { // the connection is closed
@@ -118,7 +118,7 @@ func (s *Subscription) subscribeExtraLocked() {
 		}
 		isWanted := false
 		m.do(func() {
-			isWanted = s.extraChanges == change
+			isWanted = s.spareChanges == change
 			if isWanted {
 				s.attachLocked(merge.Spare, in)
 			}
@@ -158,7 +158,7 @@ func (m *Merger) countPlain(change int, reason error) {
 	m.do(func() {
 		now := time.Now()
 		m.plainSubs += change
-		facts := merge.Facts{Subs: m.plainSubs, Own: m.host.Servers(now).Own, Err: reason}
+		facts := merge.Facts{Subs: m.plainSubs, Own: m.owner.Servers(now).Own, Err: reason}
 		m.updateProtectionLocked(facts, now)
 	})
 }
@@ -180,7 +180,7 @@ func (s *Subscription) receive(
 	switch main := s.state.Main(); {
 	case holds:
 		m.silence[main].AddAhead(now)
-	case from == main && m.extra != nil:
+	case from == main && m.spare != nil:
 		m.silence[main].AddMessages(now)
 	}
 	if hasGap && s.state.IsMerged() {
@@ -192,7 +192,7 @@ func (s *Subscription) receive(
 	}
 	if holds && m.subs.IsFull() {
 		m.isFull.Store(true)
-		m.host.Tick()
+		m.owner.Tick()
 	}
 }
 
@@ -223,8 +223,8 @@ func (s *Subscription) mergeLocked(
 // deliverLocked passes merged messages to the program, or drops them.
 func (m *Merger) deliverLocked(s *Subscription, messages ...*nats.Msg) {
 	var replies natsprivate.Replies
-	if m.extra != nil {
-		replies = natsprivate.Replies{Route: m.extra.replies, HasAll: s.IsProtected()}
+	if m.spare != nil {
+		replies = natsprivate.Replies{Route: m.spare.replies, HasAll: s.IsProtected()}
 	}
 	hasBecomeSlow := s.queue.Add(messages, replies)
 	if hasBecomeSlow {
@@ -238,7 +238,7 @@ func (m *Merger) reportSlow(s *Subscription) {
 	if wasDue {
 		return
 	}
-	m.host.OnSlow(s.own.Sub)
+	m.owner.OnSlow(s.own.Sub)
 	// Owned by the subscription. Ends when the program's handler returns.
 	go func() {
 		m.reporting.Lock()
@@ -268,7 +268,7 @@ func (m *Merger) OnSubscriptionLimit(nc *nats.Conn) {
 		case nc == m.nc:
 			m.limitErrors.Add(1)
 			m.refuseNewLocked(merge.Own)
-		case m.extra != nil && nc == m.extra.Conn:
+		case m.spare != nil && nc == m.spare.Conn:
 			m.refuseNewLocked(merge.Spare)
 		}
 	})
@@ -314,7 +314,7 @@ func (s *Subscription) checkPermissionsLocked() {
 // deliver what the program's own server refuses.
 func (s *Subscription) refuseLocked(by merge.Side, err error) {
 	s.state.Refuse(by, err, time.Now())
-	s.unsubscribeExtraLocked()
+	s.unsubscribeSpareLocked()
 }
 
 // acceptLocked is called when a message has arrived.
@@ -339,7 +339,7 @@ func (m *Merger) removeLocked(s *Subscription) {
 	if s.state == nil {
 		return
 	}
-	s.leaveExtraLocked()
+	s.leaveSpareLocked()
 	m.subs.Remove(s.state)
 	s.state = nil
 	s.at[merge.Own] = source{}
@@ -351,21 +351,21 @@ func (m *Merger) removeLocked(s *Subscription) {
 	m.compareSoon()
 }
 
-// leaveExtraLocked makes the program's connection the only line of s.
-func (s *Subscription) leaveExtraLocked() {
+// leaveSpareLocked makes the program's connection the only line of s.
+func (s *Subscription) leaveSpareLocked() {
 	s.state.LeaveSpare(time.Now())
-	s.unsubscribeExtraLocked()
+	s.unsubscribeSpareLocked()
 }
 
-// unsubscribeExtraLocked ends s on the extra connection, after s.state has left it. Its later
+// unsubscribeSpareLocked ends s on the spare connection, after s.state has left it. Its later
 // messages are ignored.
-func (s *Subscription) unsubscribeExtraLocked() {
+func (s *Subscription) unsubscribeSpareLocked() {
 	in := s.at[merge.Spare].input
 	s.at[merge.Spare] = source{}
 	s.isProtected.Store(false)
-	s.extraChanges++
+	s.spareChanges++
 	if in != nil {
-		// Owned by the merger. Ends when no write holds the lock of the extra connection.
+		// Owned by the merger. Ends when no write holds the lock of the spare connection.
 		go func() { _ = in.Sub.Unsubscribe() }()
 	}
 }

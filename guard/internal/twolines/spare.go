@@ -11,13 +11,13 @@ import (
 	"vigil/internal/client/merge"
 )
 
-// replyWait is how long an extra connection that is not needed any more stays open for replies.
+// replyWait is how long a spare connection that is not needed any more stays open for replies.
 // Later replies use the program's connection, where allow_responses may not permit them.
 const replyWait = 5 * time.Second
 
-// Extra is a connection to a second server. The host sets its exported fields, which are then
+// Spare is a connection to a second server. The owner sets its exported fields, which are then
 // fixed.
-type Extra struct {
+type Spare struct {
 	Server    lines.Server
 	Name      string // of the server, for events
 	Conn      *nats.Conn
@@ -32,42 +32,42 @@ type Extra struct {
 }
 
 // HasFailed reports whether x is stale or has ended. It does not wait.
-func (x *Extra) HasFailed() bool {
+func (x *Spare) HasFailed() bool {
 	return x.Transport.HasEnded() || x.Transport.StaleLoss() != nil
 }
 
 // Close sends the buffered replies, if that takes less than a second. After Adopt, the merger calls
 // it.
-func (x *Extra) Close() {
+func (x *Spare) Close() {
 	timeout := time.AfterFunc(time.Second, x.Cut)
 	x.Conn.Close()
 	timeout.Stop()
 	x.Cut()
 }
 
-// Adopt makes x the extra connection. It does not wait.
-func (m *Merger) Adopt(x *Extra) {
+// Adopt makes x the spare connection. It does not wait.
+func (m *Merger) Adopt(x *Spare) {
 	x.replies = natsprivate.NewReplyRoute(x.Conn)
 	x.dropped = make(chan struct{})
 	m.post(func() {
-		m.extra = x
+		m.spare = x
 		m.open[x] = struct{}{}
 		m.adopted.Add(1)
-		// Owned by the merger. Ends at most replyWait and a second after DropExtra, or with the
+		// Owned by the merger. Ends at most replyWait and a second after DropSpare, or with the
 		// program's connection.
 		go m.closeAfterUse(x)
 	})
 }
 
-func (m *Merger) closeAfterUse(x *Extra) {
-	x.awaitEnd(m.host.Done())
+func (m *Merger) closeAfterUse(x *Spare) {
+	x.awaitEnd(m.owner.Done())
 	x.replies.Use(m.nc)
 	x.Close()
 	m.do(func() { delete(m.open, x) })
 }
 
 // awaitEnd waits until x has ended, or is needed neither for messages nor for replies.
-func (x *Extra) awaitEnd(closed <-chan struct{}) {
+func (x *Spare) awaitEnd(closed <-chan struct{}) {
 	select {
 	case <-x.dropped:
 	case <-x.Transport.Done():
@@ -86,11 +86,11 @@ func (x *Extra) awaitEnd(closed <-chan struct{}) {
 	}
 }
 
-// DropExtra makes the program's connection the only line of all subscriptions. It does not wait.
-func (m *Merger) DropExtra() { m.post(m.dropExtraLocked) }
+// DropSpare makes the program's connection the only line of all subscriptions. It does not wait.
+func (m *Merger) DropSpare() { m.post(m.dropSpareLocked) }
 
-func (m *Merger) dropExtraLocked() {
-	x := m.extra
+func (m *Merger) dropSpareLocked() {
+	x := m.spare
 	if x == nil {
 		return
 	}
@@ -101,17 +101,17 @@ func (m *Merger) dropExtraLocked() {
 	m.catchUpLocked()
 	m.subs.DropSpare(time.Now())
 	for _, s := range m.subs.All() {
-		s.Host.unsubscribeExtraLocked()
+		s.Host.unsubscribeSpareLocked()
 	}
-	m.extra = nil
+	m.spare = nil
 	close(x.dropped)
 }
 
-// Yield closes all extra connections at once, because the program's connection needs their place at
+// Yield closes all spare connections at once, because the program's connection needs their place at
 // the servers.
 func (m *Merger) Yield() {
 	m.do(func() {
-		m.dropExtraLocked()
+		m.dropSpareLocked()
 		for x := range m.open {
 			x.replies.Use(m.nc)
 			x.Cut()
@@ -123,7 +123,7 @@ func (m *Merger) Yield() {
 // routeRepliesLocked selects the connection for replies. A line is in doubt if it is late with a
 // PONG.
 func (m *Merger) routeRepliesLocked(inDoubt [2]bool) {
-	x := m.extra
+	x := m.spare
 	if x == nil {
 		return
 	}
