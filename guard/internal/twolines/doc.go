@@ -11,6 +11,9 @@
 // Package merge has a merge.Sub for each Subscription. Its field Host is that Subscription. A
 // comparison visits only the subscriptions that merge calls awake.
 //
+// Subscription.receive gets each batch of an input, mergeLocked picks the new messages, and
+// deliverLocked adds them to the queue.
+//
 // A message is in its input before nats.go handles a later PONG, or dials again. So the merger
 // first waits for the inputs, and only then draws conclusions from such an event.
 //
