@@ -6,9 +6,12 @@
 // # Words
 //
 //	own line     The connection on which the program publishes.
-//	spare line   A connection to another server. It has the subscriptions of its merge.Scope.
+//	spare line   A second connection. It goes to another server, or after a loss to any server.
+//	             It has the subscriptions of its merge.Scope.
 //	candidate    A server that has answered, for a driver whose client library must dial by itself.
 //	adopt        To make the spare line the own line.
+//	main line    The line that delivers a subscription at once; the other one is its second line.
+//	             It is the own line, unless the subscription has moved to the spare line.
 //
 // # Rules
 //
