@@ -265,7 +265,7 @@ func TestOrderAfterAPause(t *testing.T) {
 // While other clients of the process use all slots, a doubt causes no login. A loss still does.
 func TestDoubtWaitsForASlot(t *testing.T) {
 	withTwoServers(t, Config{SecondLine: true}, OnDoubt, func(c *twoServers) {
-		noServers := search.Host[*conn]{Targets: func(context.Context) []search.Target { return nil }}
+		noServers := search.Callbacks[*conn]{Targets: func(context.Context) []search.Target { return nil }}
 		for range 100 {
 			other := search.New(context.Background(), search.Request{NeedsSlot: true}, noServers)
 			defer other.Stop()

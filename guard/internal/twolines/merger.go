@@ -131,7 +131,7 @@ func (m *Merger) compareLocked(round merge.Round) {
 	m.subs.Begin(round, answers, now)
 	m.catchUpLocked()
 	for _, s := range m.subs.Awake() {
-		s.Host.inspectLocked()
+		s.State.inspectLocked()
 	}
 	subscribe, unsubscribe := m.subs.Cover(now)
 	for _, s := range subscribe {
@@ -142,7 +142,7 @@ func (m *Merger) compareLocked(round merge.Round) {
 	}
 	sum := m.subs.Compare(now)
 	for _, s := range m.subs.Awake() {
-		s.Host.updateProtectedLocked()
+		s.State.updateProtectedLocked()
 	}
 	m.subs.Finish()
 	m.reportLocked(round, sum)
@@ -199,7 +199,7 @@ func (m *Merger) reportLocked(round merge.Round, sum merge.Summary) {
 	f.SearchErr = servers.SearchErr
 	f.SilentServers = servers.Silent
 	if m.spare != nil {
-		f.Extra = m.spare.Name
+		f.Spare = m.spare.Name
 	}
 	if servers.Obstacle != nil {
 		f.RuleOut(servers.Obstacle)
@@ -211,7 +211,7 @@ func (m *Merger) reportLocked(round merge.Round, sum merge.Summary) {
 	m.owner.OnCompared(sum, m.protection.IsWaiting(now))
 }
 
-func (m *Merger) updateProtectionLocked(f merge.Facts, now time.Time) {
+func (m *Merger) updateProtectionLocked(f merge.ProtectionFacts, now time.Time) {
 	var event *connection.Event
 	e, hasEvent := m.protection.Update(f, now)
 	if hasEvent {
@@ -252,8 +252,8 @@ func (m *Merger) endOwnLocked() {
 	}
 	m.saved.Add(m.subs.TakeSaved())
 	for _, s := range m.subs.All() {
-		s.Host.at[merge.Own].isAccepted = false
-		s.Host.isProtected.Store(false)
+		s.State.at[merge.Own].isAccepted = false
+		s.State.isProtected.Store(false)
 	}
 	m.compareSoon()
 }
@@ -294,7 +294,7 @@ func (m *Merger) post(f func()) {
 func (m *Merger) catchUpLocked() {
 	inputs := make([]*natsprivate.Input, 0, 2*len(m.subs.Awake()))
 	for _, s := range m.subs.Awake() {
-		for _, at := range s.Host.at {
+		for _, at := range s.State.at {
 			if at.input != nil {
 				inputs = append(inputs, at.input)
 			}

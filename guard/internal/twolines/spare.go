@@ -101,7 +101,7 @@ func (m *Merger) dropSpareLocked() {
 	m.catchUpLocked()
 	m.subs.DropSpare(time.Now())
 	for _, s := range m.subs.All() {
-		s.Host.unsubscribeSpareLocked()
+		s.State.unsubscribeSpareLocked()
 	}
 	m.spare = nil
 	close(x.dropped)

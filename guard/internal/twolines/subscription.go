@@ -158,7 +158,7 @@ func (m *Merger) countPlain(change int, reason error) {
 	m.do(func() {
 		now := time.Now()
 		m.plainSubs += change
-		facts := merge.Facts{Subs: m.plainSubs, Own: m.owner.Servers(now).Own, Err: reason}
+		facts := merge.ProtectionFacts{Subs: m.plainSubs, Own: m.owner.Servers(now).Own, Err: reason}
 		m.updateProtectionLocked(facts, now)
 	})
 }
@@ -276,7 +276,7 @@ func (m *Merger) OnSubscriptionLimit(nc *nats.Conn) {
 
 func (m *Merger) refuseNewLocked(side merge.Side) {
 	for _, sub := range m.subs.All() {
-		s := sub.Host
+		s := sub.State
 		at := sub.At(side)
 		isNew := at.ConfirmedAt.IsZero() || time.Since(at.ConfirmedAt) < refusalWait
 		isUndecided := at.Refusal == nil && !s.at[side].isAccepted
@@ -346,7 +346,7 @@ func (m *Merger) removeLocked(s *Subscription) {
 	if len(m.subs.All()) == 0 {
 		m.hasSubs.Store(false)
 		m.protection.Gap.Add(m.subs.TakeGap())
-		m.updateProtectionLocked(merge.Facts{}, time.Now())
+		m.updateProtectionLocked(merge.ProtectionFacts{}, time.Now())
 	}
 	m.compareSoon()
 }

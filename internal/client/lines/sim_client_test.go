@@ -211,13 +211,13 @@ func (d *clientDriver) promote() {
 		if !s.At(merge.Spare).IsRequested {
 			s.Sent(merge.Own, d.now())
 		}
-		if s.Host.Lines == merge.Always {
+		if s.State.Lines == merge.Always {
 			always++
 		}
 	}
 	c, gap := d.spare, d.merges.Promote(d.now())
 	d.own, d.spare, d.isLeaving, d.leftAt = c, nil, false, time.Time{}
-	d.updateProtection(merge.Facts{Subs: always})
+	d.updateProtection(merge.ProtectionFacts{Subs: always})
 	d.promoted = func(result lines.EventKind) {
 		d.promoted, d.hasEnded = nil, result == lines.Ended
 		d.answer(lines.Event{Kind: result, At: d.now(), Gap: gap, Loss: c.loss, DeafFrom: c.answers.Sent})

@@ -22,7 +22,7 @@ type finder struct {
 func (h *host) newFinder(r search.Request, accepts func(*server) bool) *finder {
 	timing := search.Timing{Backoff: search.Backoff{Base: search.DefaultBase}, Spread: search.MoveSpread}
 	if !h.config.Adopts && r.Reason != search.ForAlways {
-		timing = search.ProbeTiming(4 * h.script.link)
+		timing = search.CandidateTiming(4 * h.script.link)
 	}
 	f := &finder{host: h, plan: search.NewPlan(r, timing, h.now(), h.rand), accepts: accepts}
 	f.next = timer{clock: &h.clock, f: f.beginDue}

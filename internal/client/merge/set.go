@@ -72,7 +72,7 @@ func NewSet[H, M any](deliver func(H, *M)) *Set[H, M] { return &Set[H, M]{delive
 
 // Add adds a subscription. Call Sub.Sent for its own line next.
 func (t *Set[H, M]) Add(state H, kind Kind) *Sub[H, M] {
-	s := &Sub[H, M]{Host: state, kind: kind, set: t, index: len(t.all)}
+	s := &Sub[H, M]{State: state, kind: kind, set: t, index: len(t.all)}
 	t.all = append(t.all, s)
 	s.Wake()
 	return s
@@ -161,8 +161,8 @@ func (c *Counts) add(other Counts, sign int) {
 // Summary is the result of a comparison, for all subscriptions. A time is zero if there is no such event.
 type Summary struct {
 	Counts
-	Protection Facts // the caller adds its servers
-	Gap        Gap   // new since the last comparison
+	Protection ProtectionFacts // the caller adds its servers
+	Gap        Gap             // new since the last comparison
 
 	LastSubscribed time.Time // the latest confirmation of the spare line
 	OldestHeld     time.Time // when the oldest held message arrived
@@ -210,9 +210,9 @@ func (t *Set[H, M]) Cover(now time.Time) (subscribe, unsubscribe []H) {
 		case s.main == Spare: // it stays there until the spare line ends
 			continue
 		case isWanted && !spare.IsRequested && t.round.HasSpare && s.isDue(now):
-			spare.IsRequested, subscribe = true, append(subscribe, s.Host)
+			spare.IsRequested, subscribe = true, append(subscribe, s.State)
 		case !isWanted && spare.isSubscribed():
-			*spare, unsubscribe = Source{}, append(unsubscribe, s.Host)
+			*spare, unsubscribe = Source{}, append(unsubscribe, s.State)
 		}
 		s.provideMerge(isWanted && !s.kind.IsGroup && !s.kind.IsLocal)
 	}
@@ -284,7 +284,7 @@ func (t *Set[H, M]) Redial(now time.Time) (unsubscribe []H) {
 		if s.main == Spare {
 			s.merge.Expect()
 		} else if s.at[Spare].IsRequested {
-			s.at[Spare], unsubscribe = Source{}, append(unsubscribe, s.Host)
+			s.at[Spare], unsubscribe = Source{}, append(unsubscribe, s.State)
 		}
 		s.at[Own] = Source{IsRequested: true, sentAt: now}
 	}

@@ -31,9 +31,9 @@ func (s Source) awaitsPong() bool   { return !s.sentAt.IsZero() && s.ConfirmedAt
 
 // Sub is a subscription of a Set.
 type Sub[H, M any] struct {
-	Host H
-	kind Kind
-	set  *Set[H, M]
+	State H
+	kind  Kind
+	set   *Set[H, M]
 
 	merge *Merge[M] // nil unless the subscription is, soon will be, or recently was on two lines
 	main  Side      // Spare only from Set.Redial until the spare line ends
@@ -184,7 +184,7 @@ func (s *Sub[H, M]) discardOlderStart() {
 	}
 }
 
-func (s *Sub[H, M]) deliverHeld(m *M) { s.set.deliver(s.Host, m) }
+func (s *Sub[H, M]) deliverHeld(m *M) { s.set.deliver(s.State, m) }
 
 func (s *Sub[H, M]) collectGap() {
 	if s.merge != nil {
@@ -306,11 +306,11 @@ func oneIf(b bool) int {
 	return 0
 }
 
-func (s *Sub[H, M]) addProtection(f *Facts, st Standing) {
+func (s *Sub[H, M]) addProtection(f *ProtectionFacts, st Standing) {
 	r := s.set.round
 	hasProblem := f.addProblem(s.kind.Subject, st, s.at[Spare].Refusal, s.main)
 	if err := s.at[Own].Refusal; err != nil {
-		f.Err, f.Subject, f.IsAtExtra, f.IsRefusal = err, s.kind.Subject, false, true
+		f.Err, f.Subject, f.IsAtSpare, f.IsRefusal = err, s.kind.Subject, false, true
 	}
 	s.counts.Always, s.counts.Complete = 1, oneIf(st.IsComplete())
 	s.counts.Protected = oneIf(st.InStep && !hasProblem && r.HasSpare && !r.IsOwnLost)

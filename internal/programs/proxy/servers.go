@@ -151,7 +151,7 @@ func (l *serverList) wasFull(address string) bool {
 	return l.failures[address].wasFull
 }
 
-// pace is search.Host.Pace.
+// pace is search.Callbacks.Pace.
 func (l *serverList) pace(t search.Target) search.Pace {
 	l.mu.Lock()
 	defer l.mu.Unlock()
