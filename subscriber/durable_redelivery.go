@@ -166,6 +166,21 @@ func (r *reclaim) naks(consumer *jsapi.Consumer, lastSeq uint64) (subjects []str
 	return subjects
 }
 
+// oldAcks returns the ack subjects for messages up to handledTo that the consumer waits for. A
+// server that crashes under a fast reader goes back by more messages than unackedMsgs lists. They
+// would return after ack_wait, perhaps to the next run.
+func (r *reclaim) oldAcks(consumer *jsapi.Consumer, handledTo uint64) (subjects []string) {
+	first := consumer.FinishedTo() + 1
+	last := min(consumer.Delivered.Stream, handledTo)
+	if r.sharedFor > 0 || first+maxReclaimed <= last {
+		return nil
+	}
+	for seq := first; seq <= last; seq++ {
+		subjects = append(subjects, withSequences(r.ackSubject, seq, consumer.Delivered.Consumer))
+	}
+	return subjects
+}
+
 // withSequences replaces both sequences in an ack subject that jsapi.ParseDelivery accepts.
 func withSequences(ackSubject string, streamSeq, consumerSeq uint64) string {
 	tokens := strings.Split(ackSubject, ".")

@@ -328,3 +328,32 @@ func TestForeignConsumerGetsARequestOnlyWhileTheLoopWaits(t *testing.T) {
 		}
 	})
 }
+
+// The server lacks an old ack when the connection is lost, as it does after its crash. The message must not wait for
+// ack_wait, because the next run would then get it.
+func TestDurableRepeatsAnOldAck(t *testing.T) {
+	for _, later := range []int{300, 1200} { // the subscription lists 512 to 1,024 handled messages
+		t.Run(fmt.Sprint(later), func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.fill(t, "a", 20+later, 1)
+				var log passLog
+				r, _ := p.program(t, log.handler(func(m *subscriber.Msg) {
+					if m.Sequence <= 21 {
+						time.Sleep(50 * time.Millisecond) // meanwhile it begins to fetch in advance
+						p.dropsAcks.Store(m.Sequence == 20)
+					}
+				}), asDurable)
+				time.Sleep(2 * time.Second)
+				if n := p.api(t, "CONSUMER.INFO.S.d", nil)["num_ack_pending"]; n != 1.0 {
+					t.Fatalf("%v acks are missing, want 1", n)
+				}
+				r.conn.Load().Close()
+				p.dropStaleRequests(t)
+				time.Sleep(time.Second)
+				if !p.isAllAcked(t) {
+					t.Error("the ack was not repeated")
+				}
+			})
+		})
+	}
+}
