@@ -30,7 +30,7 @@ func store(t *testing.T, b *brokertest.Broker, jobs ...string) {
 	defer cancel()
 	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{})
 	must(t, err)
-	defer pub.Close()
+	t.Cleanup(func() { pub.Close() }) // after an earlier Close, the kit may wait for its reconnect
 	_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: "JOBS", Subjects: []string{"jobs.>"}})
 	must(t, err)
 	for _, job := range jobs {
