@@ -39,7 +39,7 @@ type gap struct {
 	kind     gapKind
 }
 
-// gapKind is what is known when a gap is passed. The order is for join: a later kind has
+// gapKind has the knowledge about a gap when it is passed. The order is for join: a later kind has
 // more doubt.
 type gapKind uint8
 

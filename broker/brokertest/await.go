@@ -118,7 +118,8 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 // So AwaitReconnect does not wait for the pull requests of a client that reads a stream. AwaitSubscribers does.
 //
 // AwaitReconnect also waits for clients that have not reconnected after an earlier fault. If your test has stopped
-// such a client, wait for the others by their names: see [By].
+// such a client, wait for the others by their names: see [By]. The same holds for a client that closed just before
+// the fault, because the broker may not have read its FIN yet.
 //
 // After Freeze and BlackHole, a client may still have its old connection. It then counts as connected
 // again when the fault has ended and all data that was held back has arrived. But the client may be
