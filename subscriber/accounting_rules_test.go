@@ -191,7 +191,7 @@ func (r *reading) checkSkipped(lost []*message) []string {
 }
 
 // checkAdmitted gives each loss to the first event after the removal that has capacity left. A run
-// that has handled a later message must admit the loss before it ends.
+// that has handled a later message must not end without reporting that loss.
 func (r *reading) checkAdmitted(lost []*message) []string {
 	var silent []*message
 	reports := r.reports()
