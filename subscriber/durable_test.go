@@ -271,6 +271,39 @@ func TestDurableDrainWithLateSuccessors(t *testing.T) {
 	})
 }
 
+// The handler of an older subscription takes longer than Drain may.
+func TestDurableDrainBesideALongHandler(t *testing.T) {
+	for name, opts := range map[string][]subscriber.Option{
+		"plain":   nil,
+		"Durable": {subscriber.Replay(subscriber.Durable("other"))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				old := newCutReader(t, p.url, p.dial)
+				_, err := old.SubscribeFunc("b", taking(t, time.Minute), opts...)
+				testenv.Must(t, err)
+				testenv.Must(t, old.Flush(t.Context()))
+				p.fill(t, "a", 60, 1)
+				p.fill(t, "b", 1, 1)
+				var log passLog
+				_, err = old.SubscribeFunc("a", log.handler(taking(t, 100*time.Millisecond)), asDurable)
+				testenv.Must(t, err)
+				time.Sleep(3050 * time.Millisecond) // in the middle of a message
+				for range 2 {
+					p.program(t, log.handler(taking(t, time.Second)), asDurable)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				err = old.Drain(ctx)
+				if e, ok := errors.AsType[*subscriber.UnhandledError](err); !ok || e.Messages != 1 {
+					t.Errorf("Drain returns %v, want 1 unhandled message", err)
+				}
+				log.expect(t, 1, upTo(60)...)
+			})
+		})
+	}
+}
+
 func TestDurableSeesThatItsConsumerWasChanged(t *testing.T) {
 	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
 		config := map[string]any{"filter_subject": "a", "ack_wait": 5 * time.Second, "max_ack_pending": 1}
