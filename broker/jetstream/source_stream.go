@@ -156,6 +156,9 @@ func (s *streamSources) stop() {
 	retired := s.copiers
 	s.copiers = nil
 	s.retire(retired)
+	for _, r := range s.readers {
+		r.originDeleted()
+	}
 	s.wakeReaders()
 }
 
