@@ -1,23 +1,21 @@
 package broker
 
 import (
+	"fmt"
 	"net"
 	"syscall"
 	"testing"
 
 	"vigil/broker/internal/service"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Accepted sockets send at once, and the kernel buffers little unsent output. This also holds for
 // clients that connect while the broker starts, as after a restart.
 func TestOptionsOfAcceptedSockets(t *testing.T) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	free.Close()
-	early := &earlyClient{addr: free.Addr().String()}
-	b := startTest(t, Config{Port: free.Addr().(*net.TCPAddr).Port, Participants: []Participant{early}})
+	port := testenv.Port(t)
+	early := &earlyClient{addr: fmt.Sprint("127.0.0.1:", port)}
+	b := startTest(t, Config{Port: port, Participants: []Participant{early}})
 	defer early.Close()
 	if err := readUntil(early, "\r\n"); err != nil {
 		t.Fatal(err)
@@ -56,30 +54,37 @@ func (c *earlyClient) Leave() {}
 
 // The acceptor returns the same addresses as package net.
 func TestAddressOfAcceptedSockets(t *testing.T) {
-	for _, host := range []string{"127.0.0.1", "::1", "::"} {
-		t.Run(host, func(t *testing.T) {
-			if l, err := net.Listen("tcp", net.JoinHostPort(host, "0")); err != nil {
-				t.Skip(err)
-			} else {
-				l.Close()
-			}
-			b := startTest(t, Config{Host: host})
+	// A client dials only where the broker listens. At another address, the same port may belong to another program.
+	for _, tc := range []struct{ listen, dial string }{
+		{"127.0.0.1", "127.0.0.1"},
+		{"::1", "::1"},
+		{"::", "127.0.0.1"},
+		{"::", "::1"},
+	} {
+		t.Run(tc.dial+" to "+tc.listen, func(t *testing.T) {
+			needAddress(t, tc.listen)
+			needAddress(t, tc.dial)
+			b := startTest(t, Config{Host: tc.listen})
 			if b.acceptor == nil {
 				t.Fatal("the broker has no acceptor")
 			}
-			for _, ip := range []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback} {
-				conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: ip, Port: b.Addr().(*net.TCPAddr).Port})
-				if err != nil {
-					continue // the broker listens on the other address
-				}
-				defer conn.Close()
-				if err := readUntil(conn, "\r\n"); err != nil {
-					t.Fatal(err)
-				}
-				if b.clientOf(conn) == nil {
-					t.Errorf("no client has the address %v", conn.LocalAddr())
-				}
+			conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.ParseIP(tc.dial), Port: b.Addr().(*net.TCPAddr).Port})
+			testenv.Must(t, err)
+			defer conn.Close()
+			testenv.Must(t, readUntil(conn, "\r\n"))
+			if b.clientOf(conn) == nil {
+				t.Errorf("no client has the address %v", conn.LocalAddr())
 			}
 		})
 	}
+}
+
+// needAddress skips the test if this machine cannot listen at the address.
+func needAddress(t *testing.T, ip string) {
+	t.Helper()
+	l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
+	if err != nil {
+		t.Skip(err)
+	}
+	l.Close()
 }

@@ -2,14 +2,17 @@ package errno
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"testing"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // The errors come from real sockets of this system.
 func TestRealSockets(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testenv.Port(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -196,7 +196,7 @@ func TestLameDuckBehindFirstPong(t *testing.T) {
 // nats.go calls its handler for lame duck mode, and reconnects to the other broker.
 func TestLameDuckStockClient(t *testing.T) {
 	other := start(t, broker.Config{})
-	b := start(t, broker.Config{LameDuckGrace: 50 * time.Millisecond, LameDuckDuration: time.Second})
+	b := start(t, broker.Config{Port: testenv.Port(t), LameDuckGrace: 50 * time.Millisecond, LameDuckDuration: time.Second})
 	called := make(chan string, 2)
 	nc, err := natsclient.Connect(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
 		nats.LameDuckModeHandler(func(*nats.Conn) { called <- "lame duck" }),

@@ -353,7 +353,7 @@ func TestMonitorPortTaken(t *testing.T) {
 
 // In lame duck mode, the broker is not healthy but still answers monitoring requests.
 func TestMonitorLameDuck(t *testing.T) {
-	b, m := startMonitored(t, broker.Config{})
+	b, m := startMonitored(t, broker.Config{MonitorPort: testenv.Port(t)})
 	nc := dialNATS(t, b)
 	ended := onLameDuck(t.Context(), b)
 	var status int

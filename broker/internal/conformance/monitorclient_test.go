@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"testing"
@@ -17,7 +18,7 @@ type monitorClient struct {
 
 func startMonitored(t *testing.T, cfg broker.Config) (*broker.Broker, monitorClient) {
 	t.Helper()
-	cfg.MonitorPort = broker.RandomPort
+	cfg.MonitorPort = cmp.Or(cfg.MonitorPort, broker.RandomPort)
 	b := start(t, cfg)
 	return b, monitorClient{t, "http://" + b.MonitorAddr().String()}
 }

@@ -38,21 +38,10 @@ func address(t *testing.T) netip.Addr {
 	return ip
 }
 
-// givenPorts are the ports that freePort has returned.
-var givenPorts sync.Map
-
-// freePort returns a free port, each only once: all tests share the only loopback address of IPv6.
+// freePort returns a port that is reserved for this test.
 func freePort(t *testing.T) uint16 {
 	t.Helper()
-	for {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		testenv.Must(t, err)
-		port := l.Addr().(*net.TCPAddr).AddrPort().Port()
-		l.Close()
-		if _, twice := givenPorts.LoadOrStore(port, true); !twice {
-			return port
-		}
-	}
+	return uint16(testenv.Port(t))
 }
 
 // running is a running broker.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
 )
 
 const address = "server:43211"
@@ -329,12 +330,8 @@ func TestScales(t *testing.T) {
 }
 
 func TestConnectError(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	if err := (Client{}).Run(t.Context(), l.Addr().String()); err == nil || !strings.HasSuffix(err.Error(), "is a server running there?") {
+	refusing := fmt.Sprint("127.0.0.1:", testenv.Port(t))
+	if err := (Client{}).Run(t.Context(), refusing); err == nil || !strings.HasSuffix(err.Error(), "is a server running there?") {
 		t.Error(err)
 	}
 }
