@@ -48,3 +48,12 @@ func commonPrefixLen(a, b string) (n int) {
 	}
 	return n
 }
+
+// DomainHint returns the end of the error for a subject without a stream, if the JetStream of d has given that answer. A
+// stream in an unreachable domain looks the same, and a second stream for its subjects would hide its failures.
+func DomainHint(d Domain) string {
+	if d == "" {
+		return ""
+	}
+	return fmt.Sprintf(". Only the JetStream domain %.100q was checked: if another one has the stream, add none, and check the connection to it", d)
+}

@@ -62,6 +62,7 @@ func TestStreamCommandsInAnotherDomain(t *testing.T) {
 		"stream add S --subjects s --js-domain none": noDomain,
 		"move S --to " + url:                         "the broker: the context has jetstream_domain",
 	})
+	wantFailures(t, 1, "--server="+url, map[string]string{"pub -J other x": `Only the JetStream domain "leaf" was checked`})
 	run(t, 0, "stream", "rm", "S", "-f", inHub)
 	testenv.MustGet[jetstream.Stream](t)(leaf.Stream(t.Context(), "S"))
 	testenv.MustGet[jetstream.Stream](t)(hub.Stream(t.Context(), "NEW"))
