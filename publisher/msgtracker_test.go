@@ -21,12 +21,13 @@ type world struct {
 	stored   []uint64
 	ids      map[uint64]bool // that the stream has
 	isStream func(subject string) bool
-	down     bool // the stream stores nothing and says nothing
+	down     bool     // the stream stores nothing and says nothing
+	late     []uint64 // messages whose acks are on their way
 
 	taken, finished int64 // by the connection: the last number, and the last that is finished
 }
 
-// deliver simulates what happens to a message in the broker. The answer arrives at once, or not at all.
+// deliver simulates what happens to a message in the broker. The answer arrives at once, late, or not at all.
 func (w *world) deliver(t *msgTracker, s *trackedMsg) {
 	w.taken++
 	s.sendNumber = w.taken
@@ -39,15 +40,23 @@ func (w *world) deliver(t *msgTracker, s *trackedMsg) {
 			w.ids[s.number] = true
 			w.stored = append(w.stored, s.number)
 		}
-		if w.rng.IntN(10) > 0 { // else the answer is lost
-			for _, id := range t.streamAnswered(s.number, &jsapi.Stored{Stream: "S", Seq: 1}, w.now) {
-				t.streams.setListed(id, []string{"stored.*"})
-			}
+		switch w.rng.IntN(10) {
+		case 0: // the answer is lost
+		case 1, 2:
+			w.late = append(w.late, s.number)
+		default:
+			w.ack(t, s.number)
 		}
 	case w.listens[s.subject]:
 		w.heard[s.subject] = append(w.heard[s.subject], s.number)
 	default:
 		t.noResponders(s.number, w.now)
+	}
+}
+
+func (w *world) ack(t *msgTracker, number uint64) {
+	for _, id := range t.streamAnswered(number, &jsapi.Stored{Stream: "S", Seq: 1}, w.now) {
+		t.streams.setListed(id, []string{"stored.*"})
 	}
 }
 
@@ -64,6 +73,10 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 			w.now = w.now.Add(time.Duration(w.rng.IntN(100)) * time.Millisecond)
 			for _, id := range r.expire(w.now) {
 				r.streams.setListed(id, []string{"stored.*"})
+			}
+			if len(w.late) > 0 && w.rng.IntN(20) == 0 {
+				w.ack(&r, w.late[0])
+				w.late = w.late[1:]
 			}
 			for _, s := range r.takeRetries(w.now, w.finished) {
 				if s.sendNumber > w.finished {
@@ -119,7 +132,7 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 		for range 1000 {
 			step()
 		}
-		if !r.isIdle() || r.bytes != 0 || results != all {
+		if !r.isIdle() || r.bytes != 0 || len(r.failed) > 0 || results != all {
 			t.Fatalf("seed %d: %d of %d were received, %d bytes are left", seed, results, all, r.bytes)
 		}
 		for to, numbers := range sent {

@@ -51,6 +51,24 @@ func TestBacklogKeepsTheWindow(t *testing.T) {
 	}
 }
 
+func TestPlainMessagesLeaveTheWindow(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	r.awaitsStreams = true
+	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
+	for _, subject := range []string{"ticks", "orders"} {
+		for range maxInFlight {
+			r.add(&trackedMsg{subject: subject, sendNumber: 1, done: func(error) {}})
+		}
+		barrier, _ := r.startBarrier(1)
+		r.barrierDone(barrier, now)
+		if isFull := r.isWindowFull("orders"); isFull != (subject == "orders") {
+			t.Errorf("after the messages to %s, isWindowFull is %v", subject, isFull)
+		}
+		now = now.Add(streamTimeout)
+		r.expire(now)
+	}
+}
+
 func TestAckWithoutASequenceKeepsTheRefusal(t *testing.T) {
 	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
 	m := &trackedMsg{subject: "orders", sendNumber: 1}

@@ -1,0 +1,51 @@
+package publisher
+
+//vigil:pure
+
+import (
+	"fmt"
+	"time"
+
+	"vigil/internal/jsapi"
+)
+
+// uncheckedMsgs follows the messages that a PONG has ended, because no known stream holds their subjects. If a stream
+// always answers after the PONG, only these show that it exists.
+type uncheckedMsgs struct {
+	newest   uint64            // the highest number of such a message
+	subjects map[uint64]string // of some of them, by number
+	since    time.Time         // when subjects was empty
+	refused  lateRefusals      // not reported yet
+}
+
+// lateRefusals describes messages that a stream has refused when the tracker no longer had them.
+type lateRefusals struct {
+	count   int64
+	subject string // of the first message, if it is known
+	err     error  // of the first message
+}
+
+func (u *uncheckedMsgs) add(m *trackedMsg, now time.Time) {
+	u.newest = max(u.newest, m.number)
+	isFull := len(u.subjects) >= maxKnownSubjects
+	if u.subjects == nil || isFull && now.Sub(u.since) >= streamTimeout {
+		u.subjects = make(map[uint64]string)
+		u.since = now
+	}
+	if len(u.subjects) < maxKnownSubjects {
+		u.subjects[m.number] = m.subject
+	}
+}
+
+// recordAnswer is called with a stream's answer to a message that has a result already. It may also count the refused copy
+// of an older message that was checked: a list of all numbers would have no limit.
+func (u *uncheckedMsgs) recordAnswer(number uint64, a *jsapi.Stored) {
+	if a.Error == nil || number > u.newest {
+		return
+	}
+	if u.refused.count == 0 {
+		u.refused.subject = u.subjects[number]
+		u.refused.err = fmt.Errorf("refused by a stream that was not known yet, and not sent again; call EnsureStream or Store first: %w", a.Error)
+	}
+	u.refused.count++
+}
