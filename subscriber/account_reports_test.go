@@ -126,3 +126,65 @@ func TestLastLossIsReported(t *testing.T) {
 		})
 	}
 }
+
+func (p *slowPath) setSubjects(t *testing.T, subjects ...string) {
+	p.api(t, "STREAM.UPDATE.S", map[string]any{"name": "S", "storage": "memory", "subjects": subjects})
+}
+
+func TestAddedSubjectIsNoLoss(t *testing.T) {
+	for name, option := range map[string]subscriber.Option{"Replay": subscriber.Replay(), "Durable": asDurable} {
+		t.Run(name, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.setSubjects(t, "a")
+				r, _ := p.program(t, taking(t, 0), option)
+				p.setSubjects(t, "a", "b")
+				p.fill(t, "b", 10, 1)
+				p.fill(t, "a", 1, 1)
+				time.Sleep(10 * time.Second)
+				p.fill(t, "b", 10, 1)
+				p.api(t, "STREAM.PURGE.S", nil)
+				p.fill(t, "a", 1, 1)
+				time.Sleep(10 * time.Second)
+				r.expectNoReport(t)
+			})
+		})
+	}
+}
+
+func TestFormerSubjectIsNoLoss(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "b", 10, 1)
+		p.fill(t, "a", 1, 1)
+		p.setSubjects(t, "a")
+		r, _ := p.program(t, taking(t, 0), asDurable)
+		time.Sleep(10 * time.Second)
+		r.expectNoReport(t)
+	})
+}
+
+func TestLostDeliveryWithMaxDeliver(t *testing.T) {
+	for maxDeliver, want := range map[int][]uint64{1: {1, 3}, 2: {1, 2, 3}} {
+		t.Run(fmt.Sprint(maxDeliver), func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.addConsumer(t, map[string]any{"filter_subject": "a", "max_deliver": maxDeliver, "max_ack_pending": 1})
+				var log passLog
+				r, _ := p.program(t, log.handler(taking(t, 0)), asDurable)
+				p.fill(t, "a", 1, 1)
+				time.Sleep(time.Second)
+				r.door.shut()
+				p.fill(t, "a", 2, 1)
+				time.Sleep(10 * time.Millisecond)
+				r.conn.Load().Close()
+				r.door.let()
+				time.Sleep(time.Minute)
+				log.expect(t, 1, want...)
+				for _, e := range r.events.All(subscriber.EventCaughtUp) {
+					if e.Event.NoneMissed != (len(want) == 3) {
+						t.Error(e.Event)
+					}
+				}
+				r.events.Nth(t, subscriber.EventCaughtUp, 1)
+			})
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -201,6 +202,35 @@ func TestDurableRepeatsAfterAReset(t *testing.T) {
 	}
 }
 
+func TestDurableRepeatsAfterAResetToAnEarlierRun(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 4, 1)
+		earlier, _ := p.program(t, taking(t, 0), asDurable)
+		time.Sleep(time.Second)
+		testenv.Must(t, earlier.Drain(t.Context()))
+		var log passLog
+		p.program(t, log.handler(taking(t, 0)), asDurable)
+		p.fill(t, "a", 4, 1)
+		time.Sleep(time.Second)
+		p.api(t, "CONSUMER.RESET.S.d", map[string]int{"seq": 1})
+		time.Sleep(time.Minute)
+		log.expect(t, 1, 5, 6, 7, 8, 1, 2, 3, 4, 5, 6, 7, 8)
+	})
+}
+
+// Message 4 is not repeated, because its ack comes after the reset.
+func TestResetDropsPrefetchedMessages(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 8, 1)
+		var log passLog
+		p.program(t, log.handler(taking(t, time.Second)), asDurable)
+		time.Sleep(3500 * time.Millisecond)
+		p.api(t, "CONSUMER.RESET.S.d", map[string]int{"seq": 1})
+		time.Sleep(time.Minute)
+		log.expect(t, 1, 1, 2, 3, 4, 1, 2, 3, 5, 6, 7, 8)
+	})
+}
+
 // A reset puts the consumer where it is after a crash in which the stream has lost its end.
 func TestConsumerAheadOfItsStream(t *testing.T) {
 	t.Parallel()
@@ -389,4 +419,76 @@ func TestDurableRepeatsAnOldAck(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The stream and the consumer return to an earlier state, as after a power loss, so new messages get used sequences.
+func TestOldAcksDoNotFinishNewMessages(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.api(t, "STREAM.DELETE.S", nil)
+		p.add(t, "S", nil, "a")
+		p.fill(t, "a", 5, 1)
+		var log passLog
+		r, _ := p.program(t, log.handler(taking(t, time.Second)), asDurable)
+		time.Sleep(10 * time.Second)
+		backup := t.TempDir()
+		testenv.Must(t, os.CopyFS(backup, os.DirFS(p.dir)))
+		p.fill(t, "a", 10, 1)
+		time.Sleep(15 * time.Second)
+		p.stop()
+		p.startBroker(t, broker.Config{}, backup)
+		time.Sleep(10 * time.Second)
+
+		p.fill(t, "a", 10, 1)
+		time.Sleep(2500 * time.Millisecond)
+		if r.Stats().Pending == 0 {
+			t.Fatal("no message was fetched in advance")
+		}
+		r.conn.Load().Close()
+		p.dropStaleRequests(t)
+		time.Sleep(time.Minute)
+		log.expect(t, 1, append(upTo(15), upTo(15)[5:]...)...)
+	})
+}
+
+// The successors get the prefetched messages after ack_wait. A nak at the end of Drain would repeat them.
+func TestLossDuringDrainRepeatsNoJob(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 8, 1)
+		var log passLog
+		job := log.handler(taking(t, 20*time.Second))
+		old, _ := p.program(t, job, asDurable)
+		time.Sleep(3 * time.Second)
+		for range 2 {
+			p.program(t, job, asDurable)
+		}
+		time.AfterFunc(1300*time.Millisecond, func() { old.conn.Load().Close() }) // an in-progress message is unconfirmed
+		err := old.Drain(t.Context())
+		if _, isLost := errors.AsType[*subscriber.InterruptedError](err); !isLost {
+			t.Errorf("Drain returns %v", err)
+		}
+		time.Sleep(3 * time.Minute)
+		got, _ := log.get()
+		slices.Sort(got)
+		if !slices.Equal(got, upTo(8)) {
+			t.Errorf("handled %v", got)
+		}
+	})
+}
+
+// One program is silent until its request has expired, so the other one fetches in advance.
+func TestDurableKeepsTheOrderAfterAStaleConnection(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		var log passLog
+		job := log.handler(taking(t, 100*time.Millisecond))
+		p.program(t, job, asDurable)
+		silent, _ := p.program(t, job, asDurable)
+		time.Sleep(4 * time.Second)
+		silent.door.shut()
+		time.Sleep(1500 * time.Millisecond)
+		p.fill(t, "a", 600, 1)
+		time.Sleep(1550 * time.Millisecond)
+		silent.door.let()
+		time.Sleep(70 * time.Second)
+		log.expect(t, 1, upTo(600)...)
+	})
 }

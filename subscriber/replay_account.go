@@ -46,6 +46,7 @@ type gapKind uint8
 const (
 	noneOfOurs gapKind = iota // it had no message that the subscription lacks
 	allRemoved                // the stream had removed all its messages
+	skipped                   // like allOurs, but the consumer has passed it: without a state, it counts as removed
 	allOurs                   // all its messages were for the subscription; the stream may have some
 
 	mayBeOld    // like mayBeOurs, but its messages may have been removed before they concerned us
@@ -150,6 +151,15 @@ func (a *account) forgetHints() {
 	}
 }
 
+// allowOtherSubjects is called if the open gaps may have had other subjects after all.
+func (a *account) allowOtherSubjects() {
+	for i, g := range a.open {
+		if g.kind == skipped || g.kind == allOurs {
+			a.open[i].kind = mayBeOurs
+		}
+	}
+}
+
 // beginCheck is called before the state of the stream is requested.
 func (a *account) beginCheck() { a.checked = len(a.open) }
 
@@ -185,7 +195,7 @@ type verdict struct {
 func settle(gaps []gap, s *jsapi.StreamState, proved uint64) (v verdict) {
 	var beforeFirst, unsure, old uint64
 	for _, g := range gaps {
-		if g.kind == allRemoved {
+		if g.kind == allRemoved || g.kind == skipped && s == nil {
 			v.removed += g.size
 			continue
 		}
@@ -195,7 +205,7 @@ func settle(gaps []gap, s *jsapi.StreamState, proved uint64) (v verdict) {
 		}
 		front, holes := g.removedFrom(s)
 		switch g.kind {
-		case allOurs:
+		case skipped, allOurs:
 			v.removed += front + holes
 		case mayBeOld:
 			old += front + holes

@@ -82,6 +82,7 @@ func (j *jobs) consumerStarted(
 		j.acked = nil
 	}
 	j.consumerCreated = consumer.Created
+	j.acked = slices.DeleteFunc(j.acked, func(a sentAck) bool { return a.seq > consumer.Delivered.Stream })
 	var recent []unackedMsg
 	for _, ack := range j.acked {
 		if worked.Sub(ack.at) < ackStoreTime {
