@@ -21,7 +21,6 @@ func (e *engine) suspend(out []byte, cause error) {
 	e.suspended = suspension{streams: make(map[string]*stream), err: errStoreFailed(cause)}
 	e.out.Data, e.longAnswers = nil, nil
 	e.subs.streamsChanged()
-	e.copiers.dropUncommitted()
 	for name, s := range e.streams {
 		if s.config.Storage == api.StorageMemory {
 			continue

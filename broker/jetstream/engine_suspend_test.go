@@ -37,7 +37,6 @@ func (r *failingEngine) open() {
 func (r *failingEngine) commit() {
 	if b := r.engine.disk.Take(); b != nil {
 		testenv.Must(r.t, b.Commit())
-		r.next = r.engine.clock.Now // the session runs the timers after each commit
 	}
 }
 
@@ -53,7 +52,6 @@ func (r *failingEngine) failCommit(b *store.Batch, unsent []byte) {
 	r.disk.badWrite = false
 	r.open()
 	r.engine.resume()
-	r.next = r.engine.clock.Now
 }
 
 // addConsumer adds the pull consumer c, which is only in memory.

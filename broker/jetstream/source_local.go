@@ -15,6 +15,9 @@ import (
 
 // localReader reads an origin of the same engine from the store. It uses a consumer only if the
 // user has given one, or if the origin's retention depends on consumers.
+//
+// It reads before the origin's commit, because a limit may remove a message until then. If that commit fails, a target on
+// disk loses its copies with it. A target in memory keeps them, and skips the next messages with those sequences.
 type localReader struct {
 	*copier
 	origin   *streamSources  // nil while it does not exist
@@ -22,9 +25,6 @@ type localReader struct {
 	filter   store.Filter
 	// next is the first sequence of the origin that is not examined yet. It is not used with a consumer.
 	next uint64
-	// held is only used for a target in memory. awaitsCommit is set while the reader is in copierSet.awaitingCommit.
-	held         heldReads
-	awaitsCommit bool
 }
 
 // localRetryDelay is the longest wait after a problem. It is also the interval at which a reader
@@ -33,7 +33,6 @@ const localRetryDelay = time.Second
 
 func (r *localReader) close() {
 	r.detach()
-	r.held = heldReads{}
 	r.target.set.removeReader(r)
 }
 
@@ -58,7 +57,7 @@ func (r *localReader) claimMessages() (done bool) {
 		return false
 	}
 	err := r.findOrigin()
-	if err == nil && r.origin != nil {
+	if err == nil {
 		_ = r.findConsumer() // run reports a problem
 	}
 	return true
@@ -66,7 +65,7 @@ func (r *localReader) claimMessages() (done bool) {
 
 func (r *localReader) run() (next int64) {
 	more, err := r.step()
-	if err == nil && r.origin != nil && r.isMirror() && (r.originReplaced() || r.aheadOfOrigin()) {
+	if err == nil && r.isMirror() && (r.originReplaced() || r.aheadOfOrigin()) {
 		err = r.errSequencesUsed()
 	}
 	r.setProblem(err)
@@ -76,7 +75,7 @@ func (r *localReader) run() (next int64) {
 	case err != nil:
 		return r.retryLater(localRetryDelay)
 	}
-	r.caughtUp = r.caughtUp || r.held.messages < caughtUpLag
+	r.caughtUp = true
 	if r.consumer != nil {
 		return r.clock.In(localRetryDelay)
 	}
@@ -85,12 +84,8 @@ func (r *localReader) run() (next int64) {
 
 // step copies the next messages. more is set if there may be further ones.
 func (r *localReader) step() (more bool, err *api.Error) {
-	originErr := r.findOrigin()
-	if r.origin == nil {
-		return r.finishLostOrigin(), originErr
-	}
-	if originErr != nil {
-		return false, originErr
+	if err := r.findOrigin(); err != nil {
+		return false, err
 	}
 	if err := r.findConsumer(); err != nil {
 		return false, err
@@ -99,40 +94,16 @@ func (r *localReader) step() (more bool, err *api.Error) {
 		return true, nil
 	}
 	if r.consumer != nil {
-		defer r.consumer.saveChanges()
+		return r.readConsumer()
 	}
-	moreHeld, err := r.copyHeld()
-	if err != nil {
-		return false, err
-	}
-	// The read has its own budget. If it waited for the held messages, the origin's limits could remove new ones.
-	if r.consumer != nil {
-		more, err = r.readConsumer()
-	} else {
-		more, err = r.readStore()
-	}
-	return more || moreHeld, err
+	return r.readStore()
 }
 
-// finishLostOrigin does a step with the held reads of an origin that is no longer served.
-func (r *localReader) finishLostOrigin() (more bool) {
-	if r.held.isEmpty() {
-		return false
-	}
-	more, err := r.copyHeld()
-	if err != nil { // a refused message must not block the next origin with this name
-		r.log("a "+r.errors.Kind+" cannot store the last messages of an origin that is no longer served", "messages", r.held.messages, "error", err)
-		r.held = heldReads{}
-	}
-	return more || r.held.isEmpty() // the next origin may already exist
-}
-
-// findOrigin sets r.origin. The origin may have been deleted or replaced since the last step. r.origin stays nil while
-// reads of a replaced origin are held, because the position belongs to that origin.
+// findOrigin sets r.origin. The origin may have been deleted or replaced since the last step.
 func (r *localReader) findOrigin() *api.Error {
 	if origin := r.target.set.origin(r.config.Name); origin != r.origin {
 		r.detach()
-		if origin != nil && !origin.stream.hasFailed() && (r.held.isEmpty() || origin.stream.identity() == r.originID) {
+		if origin != nil && !origin.stream.hasFailed() {
 			r.attach(origin)
 		}
 	}
@@ -154,7 +125,7 @@ func (r *localReader) attach(origin *streamSources) {
 		r.next = origin.stored.SeqAt(clock.Nanoseconds(*start.OptStartTime))
 	}
 	if !origin.stream.hasFailed() { // otherwise, the search may have missed messages
-		r.skipOrHold(max(r.next, 1) - 1)
+		r.skipTo(max(r.next, 1) - 1)
 	}
 }
 
@@ -228,71 +199,7 @@ func (r *localReader) durableConfig() api.ConsumerConfig {
 
 // mayContinue reports whether the reader may copy another message in this step.
 func (r *localReader) mayContinue(budget store.Budget) bool {
-	originHasTasks := r.origin != nil && r.origin.queue.HasAdded()
-	return !budget.Spent() && !originHasTasks && !r.target.queue.InProgress()
-}
-
-// mustHold reports whether the result of a read must not change the target yet.
-func (r *localReader) mustHold() bool {
-	return r.target.config.Storage == api.StorageMemory && (!r.held.isEmpty() || !r.origin.stored.CommitOfMessages().Reached())
-}
-
-func (r *localReader) hold(m *store.Message) {
-	r.meter.Add(copyWork + m.Work())
-	r.held.addMessage(m, r.origin.stored.CommitOfMessages())
-	r.target.set.wakeAfterCommit(r)
-}
-
-// skipOrHold calls skipTo, now or after the commit.
-func (r *localReader) skipOrHold(last uint64) {
-	if !r.mustHold() {
-		r.skipTo(last)
-		return
-	}
-	r.held.addGap(last, r.origin.stored.CommitOfMessages())
-	r.target.set.wakeAfterCommit(r)
-}
-
-// originDeleted holds an empty gap, so that the reader waits for the commit before it uses a new origin. If that commit
-// fails, a source needs its position in the old one.
-func (r *localReader) originDeleted() {
-	if commit := r.origin.stored.NextCommit(); r.target.config.Storage == api.StorageMemory && !commit.Reached() {
-		r.held.addGap(0, commit)
-	}
-}
-
-// copyHeld does a step with the held reads that are committed.
-func (r *localReader) copyHeld() (more bool, err *api.Error) {
-	for budget := r.meter.Step(); !r.held.isEmpty(); r.held.removeFirst() {
-		if r.held.needsCommit() {
-			r.target.set.wakeAfterCommit(r)
-			return false, nil
-		}
-		if !r.mayContinue(budget) {
-			return true, nil
-		}
-		m, isGap := r.held.first()
-		if isGap {
-			r.skipTo(m.Seq)
-			continue
-		}
-		ready := r.prepare(m.Subject)
-		if !ready {
-			return true, nil
-		}
-		if err := r.copy(&m); err != nil {
-			return false, err
-		}
-		if r.consumer != nil {
-			r.ack(m.Seq)
-		}
-	}
-	return false, nil
-}
-
-func (r *localReader) ack(seq uint64) {
-	r.consumer.AckTaken(seq)
-	r.origin.stream.deleteFinished(r.consumer.TakeFinished()) // at once, so that the budget covers it
+	return r.origin.queue.MayContinue(budget) && !r.target.queue.InProgress()
 }
 
 // copy stores a message of the origin, in an operation of the reader's stream.
@@ -305,7 +212,7 @@ func (r *localReader) copy(m *store.Message) *api.Error {
 // readStore does a step without a consumer.
 func (r *localReader) readStore() (more bool, err *api.Error) {
 	origin := r.origin.stored
-	for budget := r.meter.Step(); r.next <= origin.State().Last && !r.held.isFull(); {
+	for budget := r.meter.Step(); r.next <= origin.State().Last; {
 		if !r.mayContinue(budget) {
 			return true, nil
 		}
@@ -317,11 +224,6 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 		if !found { // the search has taken a whole step, or has reached the end
 			r.next = next
 			return next <= origin.State().Last, nil
-		}
-		if r.mustHold() {
-			r.hold(&m)
-			r.next = next
-			continue
 		}
 		ready := r.prepare(m.Subject)
 		if !ready {
@@ -338,22 +240,15 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 // readConsumer does a step with a consumer. It acks each message together with its copy.
 func (r *localReader) readConsumer() (more bool, err *api.Error) {
 	c := r.consumer
+	defer c.saveChanges()
 	mayTake := c.BeginTaking()
 	if !mayTake {
 		return false, nil
 	}
 	for budget := r.meter.Step(); r.mayContinue(budget); {
-		if r.held.isFull() {
-			return false, nil
-		}
 		m, searchesOn := c.Peek(budget)
 		if m == nil {
 			return searchesOn, nil // a message that is not due yet waits for the next check
-		}
-		if r.mustHold() {
-			r.hold(m)
-			c.Take(m) // without an ack, because the target may refuse the message
-			continue
 		}
 		ready := r.prepare(m.Subject)
 		if !ready {
@@ -363,7 +258,7 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 			return false, err
 		}
 		c.Take(m)
-		r.ack(m.Seq)
+		r.origin.stream.deleteFinished(c.TakeFinished()) // at once, so that the budget covers it
 	}
 	return true, nil
 }
@@ -371,15 +266,10 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 func (r *localReader) lag() uint64 {
 	switch {
 	case r.origin == nil || r.target.set.origin(r.config.Name) != r.origin:
-		return r.held.messages
+		return 0
 	case r.consumer != nil:
-		return max(r.consumer.Lag(), r.held.messages) // held messages are unacked, unless the origin has removed them
+		return r.consumer.Lag()
 	}
-	return r.held.messages + r.unread()
-}
-
-// unread returns the number of messages that a reader without a consumer has not read yet.
-func (r *localReader) unread() uint64 {
 	if r.next >= r.origin.stored.NextSeq() {
 		return 0
 	}

@@ -22,8 +22,6 @@ type copierSet struct {
 
 	// localReaders has the readers by the name of their origin, which need not exist.
 	localReaders map[string]map[*localReader]bool
-	// awaitingCommit has the readers that wakeCommitted must check.
-	awaitingCommit []*localReader
 	// mirrors has the copiers of mirrors by the name of their origin, which can be in another account or domain.
 	mirrors map[string][]*copier
 	buffer  []byte // for the message that is being copied
@@ -64,34 +62,6 @@ func (x *copierSet) removeReader(r *localReader) {
 // readersOf returns the readers of a local origin, also those that have not found it yet.
 func (x *copierSet) readersOf(origin string) iter.Seq[*localReader] {
 	return maps.Keys(x.localReaders[origin])
-}
-
-// wakeAfterCommit makes a reader run when its oldest held read is committed.
-func (x *copierSet) wakeAfterCommit(r *localReader) {
-	if !r.awaitsCommit {
-		r.awaitsCommit = true
-		x.awaitingCommit = append(x.awaitingCommit, r)
-	}
-}
-
-// wakeCommitted wakes the readers whose commit has succeeded.
-func (x *copierSet) wakeCommitted() {
-	x.awaitingCommit = slices.DeleteFunc(x.awaitingCommit, func(r *localReader) bool {
-		r.awaitsCommit = r.held.needsCommit()
-		if !r.awaitsCommit && !r.closed {
-			r.wake()
-		}
-		return !r.awaitsCommit
-	})
-}
-
-// dropUncommitted must be called when the store has failed. It includes the readers of deleted origins.
-func (x *copierSet) dropUncommitted() {
-	for _, readers := range x.localReaders {
-		for r := range readers {
-			r.held.dropUncommitted()
-		}
-	}
 }
 
 func (x *copierSet) addMirror(c *copier) {

@@ -156,9 +156,6 @@ func (s *streamSources) stop() {
 	retired := s.copiers
 	s.copiers = nil
 	s.retire(retired)
-	for _, r := range s.readers {
-		r.originDeleted()
-	}
 	s.wakeReaders()
 }
 

@@ -21,13 +21,10 @@ func (st *Stream) NextCommit() CommitPoint {
 	return CommitPoint{s, s.takenBatches + 1}
 }
 
-// CommitOfMessages returns a point at which all earlier additions and removals of messages are committed.
-func (st *Stream) CommitOfMessages() CommitPoint {
+// CommitOfRemovals returns a point at which all earlier removals of messages are committed.
+func (st *Stream) CommitOfRemovals() CommitPoint {
 	s := st.store
-	if s.cfg.Volatile {
-		return CommitPoint{}
-	}
-	if s.staged.isUrgent || st.cleanupQueued { // each such change causes one of the two
+	if s.staged.isUrgent || st.cleanupQueued { // each removal causes one of the two
 		return st.NextCommit()
 	}
 	return CommitPoint{s, s.takenBatches}

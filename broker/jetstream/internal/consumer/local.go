@@ -14,34 +14,26 @@ import (
 func (c *State) BeginTaking() (ok bool) {
 	c.MarkActive()
 	c.checkPause()
-	c.lost = nil // the caller has its own copy of each unacked message, so a removal needs no advisory
 	return !c.paused
 }
 
 // Peek returns the next message, which is valid until the next call for any consumer. Without one, searchesOn is set if
 // the search needs another step. It is not set for a message that is not due yet.
-//
-// Peek ignores max_ack_pending, which would limit the caller to that number of messages for each commit.
 func (c *State) Peek(budget store.Budget) (m *store.Message, searchesOn bool) {
-	m, result := c.nextMessage(budget, false)
+	m, result := c.nextMessage(budget)
 	if result != messageFound {
 		return nil, result == notYet && m == nil
 	}
 	return m, false
 }
 
-// Take records the delivery of the message from Peek.
+// Take records the delivery and the ack of the message from Peek.
 func (c *State) Take(m *store.Message) {
 	now := c.env.Clock.Now
 	c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
-	c.deliveredAt = now
+	c.deliveredAt, c.ackedAt = now, now
 	c.recordDelivery(m, c.unacked.get(m.Seq), 0, now)
-}
-
-// AckTaken acks the messages up to seq that were passed to Take.
-func (c *State) AckTaken(seq uint64) {
-	c.ackedAt = c.env.Clock.Now
-	c.ack(seq)
+	c.ack(m.Seq)
 }
 
 // Lag returns the number of messages that are pending or unacked.

@@ -61,7 +61,7 @@ func (c *State) saveHeld(m heldMessage) {
 
 // saveStart saves the position that a new consumer would have if the stream had removed no messages.
 func (c *State) saveStart(seq uint64) {
-	if p := c.savepointFor(c.env.Messages.CommitOfMessages()); p != nil {
+	if p := c.savepointFor(c.env.Messages.CommitOfRemovals()); p != nil {
 		p.nextSeq, p.deliveredSeq = seq, seq-1
 	}
 }
