@@ -56,16 +56,47 @@ func TestPlainMessagesLeaveTheWindow(t *testing.T) {
 	r.awaitsStreams = true
 	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
 	for _, subject := range []string{"ticks", "orders"} {
-		for range maxInFlight {
-			r.add(&trackedMsg{subject: subject, sendNumber: 1, done: func(error) {}})
-		}
-		barrier, _ := r.startBarrier(1)
-		r.barrierDone(barrier, now)
+		addConfirmed(&r, subject, maxInFlight, now)
 		if isFull := r.isWindowFull("orders"); isFull != (subject == "orders") {
 			t.Errorf("after the messages to %s, isWindowFull is %v", subject, isFull)
 		}
 		now = now.Add(streamTimeout)
 		r.expire(now)
+	}
+}
+
+// addConfirmed adds n messages to a subject, and the PONG after them.
+func addConfirmed(r *msgTracker, subject string, n int, now time.Time) {
+	for range n {
+		r.add(&trackedMsg{subject: subject, sendNumber: 1, done: func(error) {}})
+	}
+	barrier, _ := r.startBarrier(1)
+	r.barrierDone(barrier, now)
+}
+
+func TestFirstAckPutsEarlierMessagesIntoTheWindow(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	r.awaitsStreams = true
+	addConfirmed(&r, "orders", maxInFlight+1, now)
+	r.streamAnswered(1, &jsapi.Stored{Stream: "S", Seq: 1}, now)
+	if !r.isWindowFull("orders") {
+		t.Errorf("only %d messages are in the window", r.inFlight())
+	}
+}
+
+func TestLateFinalRefusalIsReportedOnce(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
+	addConfirmed(&r, "orders", 1, now)
+	addConfirmed(&r, "ticks", 1, now)
+	now = now.Add(streamTimeout)
+	r.expire(now)
+	for range 2 { // for the message, and for a copy
+		r.streamAnswered(1, &jsapi.Stored{Stream: "S", Error: &jsapi.Error{Code: 400, ErrCode: 10054}}, now)
+	}
+	r.takeRetries(now, 1)
+	if left := r.countLeft(1); left.Messages != 1 || !r.isIdle() {
+		t.Errorf("%v to report; idle: %v", left, r.isIdle())
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 // always answers after the PONG, only these show that it exists.
 type uncheckedMsgs struct {
 	newest   uint64            // the highest number of such a message
+	overdue  uint64            // the highest number of a message whose stream has not answered in time
 	subjects map[uint64]string // of some of them, by number
 	since    time.Time         // when subjects was empty
 	refused  lateRefusals      // not reported yet
@@ -37,10 +38,10 @@ func (u *uncheckedMsgs) add(m *trackedMsg, now time.Time) {
 	}
 }
 
-// recordAnswer is called with a stream's answer to a message that has a result already. It may also count the refused copy
-// of an older message that was checked: a list of all numbers would have no limit.
+// recordAnswer is called with a stream's answer to a message that has a result already. The refusal of an overdue message does
+// not count: it was reported, or is only that of a copy.
 func (u *uncheckedMsgs) recordAnswer(number uint64, a *jsapi.Stored) {
-	if a.Error == nil || number > u.newest {
+	if a.Error == nil || number <= u.overdue || number > u.newest {
 		return
 	}
 	if u.refused.count == 0 {
