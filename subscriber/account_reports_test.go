@@ -151,15 +151,43 @@ func TestAddedSubjectIsNoLoss(t *testing.T) {
 	}
 }
 
-func TestFormerSubjectIsNoLoss(t *testing.T) {
+// The client cannot distinguish a former subject from messages that an operator has skipped.
+func TestSkippedMessagesAreNotCountedAsRemoved(t *testing.T) {
 	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
 		p.fill(t, "b", 10, 1)
 		p.fill(t, "a", 1, 1)
 		p.setSubjects(t, "a")
 		r, _ := p.program(t, taking(t, 0), asDurable)
-		time.Sleep(10 * time.Second)
-		r.expectNoReport(t)
+		if e := r.events.Next(t, subscriber.EventCaughtUp); e.NoneMissed || e.Dropped.Messages > 0 {
+			t.Error(e)
+		}
 	})
+}
+
+func TestOutageDuringSubscribeCostsNoMessage(t *testing.T) {
+	for when, wait := range map[string]time.Duration{"before the detection": 0, "after it": 5 * time.Second} {
+		for name, option := range map[string]subscriber.Option{"Replay": subscriber.Replay(), "Durable": subscriber.Replay(subscriber.Durable("d"))} {
+			t.Run(name+" "+when, func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+					p.fill(t, "a", 2, 1)
+					r := newCutReader(t, p.url, p.dial)
+					r.door.shut()
+					time.Sleep(wait)
+					var log passLog
+					_, err := r.SubscribeFunc("a", log.handler(taking(t, 0)), option)
+					testenv.Must(t, err)
+					p.fill(t, "a", 3, 1)
+					time.Sleep(time.Second)
+					r.door.let()
+					time.Sleep(5 * time.Second)
+					log.expect(t, 1, 3, 4, 5)
+					if e := r.events.Next(t, subscriber.EventCaughtUp); !e.NoneMissed || e.Late != 3 {
+						t.Error(e)
+					}
+				})
+			})
+		}
+	}
 }
 
 func TestLostDeliveryWithMaxDeliver(t *testing.T) {
@@ -187,4 +215,17 @@ func TestLostDeliveryWithMaxDeliver(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLossIsReportedWithoutTheAPI(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.api(t, "STREAM.UPDATE.S", map[string]any{"name": "S", "storage": "memory", "subjects": []string{"a"}, "max_msgs": 2})
+		r, _ := p.program(t, taking(t, time.Second), asDurable, subscriber.MaxPending(2, 0))
+		time.Sleep(time.Second)
+		p.diverts.Store(true)
+		p.fill(t, "a", 20, 1)
+		if e := r.events.Next(t, subscriber.EventCaughtUp); e.Dropped.Messages == 0 {
+			t.Error(e)
+		}
+	})
 }

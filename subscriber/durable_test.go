@@ -492,3 +492,21 @@ func TestDurableKeepsTheOrderAfterAStaleConnection(t *testing.T) {
 		log.expect(t, 1, upTo(600)...)
 	})
 }
+
+// The stream has removed the messages by the time they arrive, so it could not deliver them again.
+func TestDurableKeepsTheDeliveriesOfAStaleConnection(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.rate = 1_000_000
+		p.recreate(t, map[string]any{"max_age": 5 * time.Second})
+		p.fill(t, "a", 10, 1)
+		var log passLog
+		r, _ := p.program(t, log.handler(taking(t, 100*time.Millisecond)), asDurable)
+		time.Sleep(2 * time.Second)
+		r.door.shut()
+		p.fill(t, "a", 30, 1000)
+		time.Sleep(6 * time.Second)
+		r.door.let()
+		time.Sleep(10 * time.Second)
+		log.expect(t, 1, upTo(40)...)
+	})
+}

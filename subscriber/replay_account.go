@@ -170,6 +170,20 @@ func (a *account) endCheck(s *jsapi.StreamState) {
 	a.checked = 0
 }
 
+// failCheck settles the gaps whose report must not wait for another request.
+func (a *account) failCheck() {
+	var left []gap
+	for _, g := range a.open {
+		if g.kind == skipped {
+			a.apply(settle([]gap{g}, nil, a.proved))
+		} else {
+			left = append(left, g)
+		}
+	}
+	a.open = left
+	a.checked = 0
+}
+
 func (a *account) apply(v verdict) {
 	a.proved -= min(a.proved, v.removed)
 	a.suspected += v.suspected
@@ -205,7 +219,10 @@ func settle(gaps []gap, s *jsapi.StreamState, proved uint64) (v verdict) {
 		}
 		front, holes := g.removedFrom(s)
 		switch g.kind {
-		case skipped, allOurs:
+		case skipped: // a kept message has a former subject, or an operator has moved the consumer
+			v.removed += front + holes
+			v.isUnknown = v.isUnknown || front+holes < g.size
+		case allOurs:
 			v.removed += front + holes
 		case mayBeOld:
 			old += front + holes

@@ -82,6 +82,7 @@ func (j *jobs) consumerStarted(
 		j.acked = nil
 	}
 	j.consumerCreated = consumer.Created
+	// The stream may have lost its end, and use the sequences of forgotten deliveries again.
 	j.acked = slices.DeleteFunc(j.acked, func(a sentAck) bool { return a.seq > consumer.Delivered.Stream })
 	var recent []unackedMsg
 	for _, ack := range j.acked {

@@ -61,3 +61,16 @@ func TestOutageBeginsWithLameDuckMode(t *testing.T) {
 		t.Errorf("%+v", c.lastOutage())
 	}
 }
+
+// The stream has lost its end, and has a new job with the same sequence at the next start.
+func TestAckOfAForgottenDeliveryIsNeverRepeated(t *testing.T) {
+	var j jobs
+	now := time.Unix(100, 0)
+	j.recordAck(storedID{5, 50}, "five", now)
+	for _, delivered := range []uint64{4, 5} {
+		acks := j.consumerStarted(new(jsapi.Stream), &jsapi.Consumer{Delivered: jsapi.Position{Stream: delivered}}, now)
+		if len(acks) > 0 {
+			t.Errorf("at sequence %d, %v is repeated", delivered, acks)
+		}
+	}
+}
