@@ -243,7 +243,9 @@ func TestConsumerAheadOfItsStream(t *testing.T) {
 		b.addConsumer(t, map[string]any{"filter_subject": "a", "ack_wait": ackWait, "max_ack_pending": 1})
 		b.api(t, "CONSUMER.RESET.S.d", map[string]int{"seq": 7})
 	}
-	r := newCutReader(t, urlOf(s), dialTCP)
+	// The heartbeat is long, because Subscribe does not wait for the consumer on a stale connection.
+	r := &cutReader{got: make(chan uint64, 10)}
+	r.Subscriber = connect(t, urlOf(s), subscriber.Config{OnEvent: r.events.Add})
 	putAhead(time.Minute)
 	for name, option := range withAcks {
 		_, err := r.SubscribeFunc("a", func(*subscriber.Msg) {}, option)

@@ -24,6 +24,14 @@ func Test(t *testing.T, f func(*testing.T)) {
 	synctest.Test(t, f)
 }
 
+// Parallel is t.Parallel for a test that calls Test. With the race detector, it does nothing. Such tests never wait, so
+// they would keep the only processor from the tests in real time, whose connections then become stale.
+func Parallel(t *testing.T) {
+	if !testenv.Race {
+		t.Parallel()
+	}
+}
+
 var bubbles oneProcessor
 
 // oneProcessor keeps GOMAXPROCS at 1 until the last of several parallel tests has left.
