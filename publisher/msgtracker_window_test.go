@@ -100,6 +100,19 @@ func TestLateFinalRefusalIsReportedOnce(t *testing.T) {
 	}
 }
 
+func TestOverdueMessageHidesNoOtherRefusal(t *testing.T) {
+	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
+	addConfirmed(&r, "bills", 1, now)
+	addConfirmed(&r, "orders", 1, now)
+	now = now.Add(streamTimeout)
+	r.expire(now)
+	r.streamAnswered(1, &jsapi.Stored{Stream: "B", Error: &jsapi.Error{Code: 400, ErrCode: 10054}}, now)
+	if refused := r.unchecked.refused; refused.count != 1 || refused.subject != "bills" {
+		t.Errorf("%+v", refused)
+	}
+}
+
 func TestAckWithoutASequenceKeepsTheRefusal(t *testing.T) {
 	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
 	m := &trackedMsg{subject: "orders", sendNumber: 1}

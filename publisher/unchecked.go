@@ -38,10 +38,12 @@ func (u *uncheckedMsgs) add(m *trackedMsg, now time.Time) {
 	}
 }
 
-// recordAnswer is called with a stream's answer to a message that has a result already. The refusal of an overdue message does
-// not count: it was reported, or is only that of a copy.
+// recordAnswer is called with a stream's answer to a message that has a result already. The refusal of an overdue message
+// does not count: it was reported, or is only that of a copy. Older messages that subjects lacks look the same.
 func (u *uncheckedMsgs) recordAnswer(number uint64, a *jsapi.Stored) {
-	if a.Error == nil || number <= u.overdue || number > u.newest {
+	_, isListed := u.subjects[number]
+	isUnchecked := isListed || u.overdue < number && number <= u.newest
+	if a.Error == nil || !isUnchecked {
 		return
 	}
 	if u.refused.count == 0 {

@@ -190,6 +190,48 @@ func TestOutageDuringSubscribeCostsNoMessage(t *testing.T) {
 	}
 }
 
+func TestDelayedStartAdmitsALoss(t *testing.T) {
+	fromNow := subscriber.Replay(subscriber.Durable("d"))
+	for name, lose := range map[string]func(*testing.T, *slowPath){
+		"purge":           func(t *testing.T, p *slowPath) { p.api(t, "STREAM.PURGE.S", nil) },
+		"new stream":      func(t *testing.T, p *slowPath) { p.recreate(t, map[string]any{}) },
+		"another program": func(t *testing.T, p *slowPath) { p.program(t, taking(t, 0), fromNow) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				r := newCutReader(t, p.url, p.dial)
+				r.door.shut()
+				r.read(t, subscriber.Durable("d"))
+				p.fill(t, "a", 3, 1)
+				time.Sleep(time.Second)
+				lose(t, p)
+				r.door.let()
+				if e := r.events.Next(t, subscriber.EventCaughtUp); e.NoneMissed {
+					t.Error(e)
+				}
+			})
+		})
+	}
+}
+
+func TestInterruptedCheckCountsNoAddedSubject(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.delay = 50 * time.Millisecond
+		p.setSubjects(t, "a")
+		r := newCutReader(t, p.url, p.dial)
+		r.read(t)
+		p.setSubjects(t, "a", "b")
+		p.fill(t, "b", 10, 1)
+		p.fill(t, "a", 1, 1)
+		r.expect(t, 11, 11)
+		time.Sleep(10 * time.Millisecond) // the request for the state is on its way
+		r.conn.Load().Close()
+		if e := r.events.Next(t, subscriber.EventCaughtUp); !e.NoneMissed {
+			t.Error(e)
+		}
+	})
+}
+
 func TestLostDeliveryWithMaxDeliver(t *testing.T) {
 	for maxDeliver, want := range map[int][]uint64{1: {1, 3}, 2: {1, 2, 3}} {
 		t.Run(fmt.Sprint(maxDeliver), func(t *testing.T) {

@@ -412,8 +412,7 @@ func TestDurableRepeatsAnOldAck(t *testing.T) {
 				if n := p.api(t, "CONSUMER.INFO.S.d", nil)["num_ack_pending"]; n != 1.0 {
 					t.Fatalf("%v acks are missing, want 1", n)
 				}
-				r.conn.Load().Close()
-				p.dropStaleRequests(t)
+				p.loseConnection(t, r)
 				time.Sleep(time.Second)
 				if !p.isAllAcked(t) {
 					t.Error("the ack was not repeated")
@@ -445,8 +444,7 @@ func TestOldAcksDoNotFinishNewMessages(t *testing.T) {
 		if r.Stats().Pending == 0 {
 			t.Fatal("no message was fetched in advance")
 		}
-		r.conn.Load().Close()
-		p.dropStaleRequests(t)
+		p.loseConnection(t, r)
 		time.Sleep(time.Minute)
 		log.expect(t, 1, append(upTo(15), upTo(15)[5:]...)...)
 	})

@@ -187,6 +187,14 @@ func (p *slowPath) dropStaleRequests(t *testing.T) {
 	p.api(t, "CONSUMER.INFO.S.d", nil)
 }
 
+// loseConnection closes the reader's connection. Its pull request ends before the reconnect, which may follow at once.
+func (p *slowPath) loseConnection(t *testing.T, r *cutReader) {
+	r.door.shut()
+	r.conn.Load().Close()
+	p.dropStaleRequests(t)
+	r.door.let()
+}
+
 func TestDurableReclaimsWithinASecond(t *testing.T) {
 	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
 		r := newCutReader(t, p.url, p.dial)
