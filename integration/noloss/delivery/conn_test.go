@@ -8,15 +8,42 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // conn is a connection that speaks the NATS protocol itself. Only one goroutine may read.
 type conn struct {
 	*rawconn.Conn
+	socket        *splitConn
 	subscriptions map[string]*subscription // by SID
 	ended         map[string]string        // descriptions of the subscriptions that have ended, by SID
+}
+
+// splitConn can write in two parts. The reader answers the server's PINGs, and its PONG must not come between them.
+type splitConn struct {
+	net.Conn
+	writing sync.Mutex
+}
+
+func (c *splitConn) Write(b []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	return c.Conn.Write(b)
+}
+
+func (c *splitConn) writeSplit(text string, cut int) error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	_ = c.SetWriteDeadline(time.Now().Add(testenv.Patience))
+	if _, err := io.WriteString(c.Conn, text[:cut]); err != nil {
+		return err
+	}
+	_, err := io.WriteString(c.Conn, text[cut:])
+	return err
 }
 
 func dial(addr string) (*conn, error) {
@@ -24,7 +51,8 @@ func dial(addr string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	nc := &conn{Conn: rawconn.New(c), subscriptions: map[string]*subscription{}, ended: map[string]string{}}
+	socket := &splitConn{Conn: c}
+	nc := &conn{Conn: rawconn.New(socket), socket: socket, subscriptions: map[string]*subscription{}, ended: map[string]string{}}
 	if err := nc.Send("CONNECT {\"verbose\":false}\r\nPING\r\n"); err != nil {
 		return nc, err
 	}

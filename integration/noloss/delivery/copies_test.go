@@ -207,10 +207,7 @@ func (r *run) publish(p int, random *rand.Rand) error {
 		r.sent[p].Store(int64(n))
 		batches <- n
 		cut := random.IntN(text.Len())
-		if err := c.Send(text.String()[:cut]); err != nil {
-			return err
-		}
-		if err := c.Send(text.String()[cut:]); err != nil {
+		if err := c.socket.writeSplit(text.String(), cut); err != nil {
 			return err
 		}
 	}
