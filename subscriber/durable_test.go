@@ -432,7 +432,10 @@ func TestOldAcksDoNotFinishNewMessages(t *testing.T) {
 		r, _ := p.program(t, log.handler(taking(t, time.Second)), asDurable)
 		time.Sleep(10 * time.Second)
 		backup := t.TempDir()
+		p.stop() // an open store has a locked file on Windows
 		testenv.Must(t, os.CopyFS(backup, os.DirFS(p.dir)))
+		p.startBroker(t, broker.Config{}, p.dir)
+		time.Sleep(10 * time.Second)
 		p.fill(t, "a", 10, 1)
 		time.Sleep(15 * time.Second)
 		p.stop()
