@@ -14,12 +14,12 @@ import (
 type uncheckedMsgs struct {
 	newest   uint64            // the highest number of such a message
 	overdue  uint64            // the highest number of a message whose stream has not answered in time
-	subjects map[uint64]string // of some of them, by number
+	subjects map[uint64]string // by number: the subjects of some messages that a PONG has ended
 	since    time.Time         // when subjects was empty
 	refused  lateRefusals      // not reported yet
 }
 
-// lateRefusals describes messages that a stream has refused when the tracker no longer had them.
+// lateRefusals describes messages that a stream has refused after a PONG had ended them.
 type lateRefusals struct {
 	count   int64
 	subject string // of the first message, if it is known
@@ -39,7 +39,8 @@ func (u *uncheckedMsgs) add(m *trackedMsg, now time.Time) {
 }
 
 // recordAnswer is called with a stream's answer to a message that has a result already. The refusal of an overdue message
-// does not count: it was reported, or is only that of a copy. Older messages that subjects lacks look the same.
+// does not count: it was reported, or is only that of a copy. That also hides the refusal of an older message, unless it
+// is in u.subjects.
 func (u *uncheckedMsgs) recordAnswer(number uint64, a *jsapi.Stored) {
 	_, isListed := u.subjects[number]
 	isUnchecked := isListed || u.overdue < number && number <= u.newest
