@@ -56,6 +56,12 @@ func ParseDelivery(reply []byte) (d Delivery, ok bool) {
 		Stored: int64(numbers[3]), Pending: numbers[4]}, true
 }
 
+// EmptyAckSubject returns an ack subject of the consumer that names no message: its sequences are 0. A message to it
+// only restarts the consumer's inactive_threshold. Newer servers accept the older form, too.
+func EmptyAckSubject(stream, consumer string) string {
+	return ackPrefix + stream + "." + consumer + ".1.0.0.0.0"
+}
+
 var dot = []byte(".")
 
 // maxDigits is the number of digits that always fit into 64 bits.

@@ -1,0 +1,82 @@
+package subscriber_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/subscriber"
+)
+
+// The server must not delete a consumer for its inactive_threshold while a subscription has it.
+func TestConsumerStaysActive(t *testing.T) {
+	for _, threshold := range []time.Duration{400 * time.Millisecond, 2 * time.Second} {
+		run := func(name string, test func(*testing.T, *slowPath)) {
+			t.Run(name+", "+threshold.String(), func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+					p.addConsumer(t, map[string]any{"filter_subject": "a", "max_ack_pending": 1, "inactive_threshold": threshold})
+					p.store(t, "a", 0, 2)
+					test(t, p)
+				})
+			})
+		}
+		run("before the first loop", func(t *testing.T, p *slowPath) {
+			s := replaying(t, connectReplay(t, p.url, subscriber.Config{Dial: p.dial}), "a", subscriber.Durable("d"))
+			time.Sleep(time.Minute)
+			p.expectNoDelivery(t)
+			expect(t, s, 0, 2)
+		})
+		for name, option := range map[string]subscriber.Option{"Durable": asDurable, "Workers": asWorkers} {
+			run("long handler of "+name, func(t *testing.T, p *slowPath) {
+				var log passLog
+				p.program(t, log.handler(taking(t, time.Minute)), option)
+				time.Sleep(3 * time.Minute)
+				log.expect(t, 1, 1, 2)
+			})
+		}
+		run("not after Unsubscribe", func(t *testing.T, p *slowPath) {
+			s := replaying(t, connectReplay(t, p.url, subscriber.Config{Dial: p.dial}), "a", subscriber.Durable("d"))
+			testenv.Must(t, s.Unsubscribe())
+			time.Sleep(time.Minute)
+			if n := p.api(t, "CONSUMER.NAMES.S", nil)["total"]; n != 0.0 {
+				t.Errorf("the stream has %v consumers", n)
+			}
+		})
+	}
+}
+
+// The loop begins when the server has deleted an unused consumer with a longer inactive_threshold.
+func TestConsumerStaysActiveAtNATSServer(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	const threshold = 10 * time.Second // longer than a stall of a busy machine
+	const jitter = time.Second         // nats-server adds up to this
+	b := startStreaming(t, func(t testing.TB, dir string, _ int) (string, func()) {
+		s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: dir})
+		return urlOf(s), func() { natsserver.Stop(s) }
+	})
+	b.add(t, "S", nil, "a")
+	b.store(t, "a", 0, 2)
+	sub := connect(t, b.url, subscriber.Config{})
+	deletions := testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("$JS.EVENT.ADVISORY.CONSUMER.DELETED.S.unused"))
+	b.addConsumer(t, map[string]any{"max_ack_pending": 1, "inactive_threshold": threshold})
+	s := replaying(t, sub, "a", subscriber.Durable("d"))
+	b.api(t, "CONSUMER.CREATE.S.unused", map[string]any{"stream_name": "S", "config": map[string]any{
+		"durable_name": "unused", "ack_policy": "explicit", "inactive_threshold": threshold + jitter}})
+	take(t, deletions, 1)
+	b.expectNoDelivery(t)
+	expect(t, s, 0, 2)
+}
+
+// expectNoDelivery checks that the consumer d exists, and has delivered nothing.
+func (s *streaming) expectNoDelivery(t *testing.T) {
+	t.Helper()
+	delivered := s.api(t, "CONSUMER.INFO.S.d", nil)["delivered"].(map[string]any)
+	if n := delivered["consumer_seq"]; n != 0.0 {
+		t.Errorf("the consumer has made %v deliveries", n)
+	}
+}
