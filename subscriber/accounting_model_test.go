@@ -21,7 +21,6 @@ var (
 // TestAccounting runs random schedules, and compares the reader's events with what it has lost. A
 // seed fixes the steps, but not the order of goroutines within an instant: repeat it with -count.
 func TestAccounting(t *testing.T) {
-	virtualtime.Parallel(t)
 	count := testenv.Pick(170, 600, 10_000)
 	switch {
 	case *seedCount > 0:
@@ -157,7 +156,6 @@ func forEachReader(t *testing.T, s setup, script func(t *testing.T, w *world)) {
 }
 
 func TestAnnouncedMessagesAreCounted(t *testing.T) {
-	virtualtime.Parallel(t)
 	// Each leaves a held handler, and a delivery that has announced the rest of 60 messages.
 	announcements := map[string]func(*world){
 		"in the first backlog": func(w *world) {
@@ -197,7 +195,6 @@ func TestAnnouncedMessagesAreCounted(t *testing.T) {
 }
 
 func TestOtherSubjectsCauseNoReport(t *testing.T) {
-	virtualtime.Parallel(t)
 	for name, l := range map[string]limits{"max_msgs": {msgs: 10}, "per subject": {perSubject: 3}, "max_age": {age: time.Second}} {
 		t.Run(name, func(t *testing.T) {
 			forEachReader(t, setup{limits: l, window: 4096}, func(t *testing.T, w *world) {
@@ -228,7 +225,6 @@ func TestOtherSubjectsCauseNoReport(t *testing.T) {
 }
 
 func TestReaderThatKeepsUpHasProofWithALimit(t *testing.T) {
-	virtualtime.Parallel(t)
 	for _, meanwhile := range []string{"a", "b", "abbab"} {
 		t.Run(meanwhile, func(t *testing.T) {
 			forEachReader(t, setup{limits: limits{msgs: 20}, window: 4096}, func(t *testing.T, w *world) {
@@ -259,7 +255,6 @@ func TestReaderThatKeepsUpHasProofWithALimit(t *testing.T) {
 
 // The second loss comes before the next report is due, and the next run cannot know it.
 func TestLastLossIsReportedAtTheEnd(t *testing.T) {
-	virtualtime.Parallel(t)
 	for _, how := range []ending{byClose, byDrain} {
 		t.Run(string(how), func(t *testing.T) {
 			forEachReader(t, setup{window: 4}, func(t *testing.T, w *world) {

@@ -25,7 +25,6 @@ import (
 // With Block, a slow handler delays the broker, and no message is lost. The client does not report a dead broker,
 // although it reads nothing for many times the heartbeat's bound.
 func TestBlock(t *testing.T) {
-	virtualtime.Parallel(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		block(t, b.URL(), b.Dial)

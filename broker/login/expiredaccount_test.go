@@ -16,7 +16,6 @@ import (
 // As in nats-server, an account that expires keeps its imports and exports. An account that has expired
 // before it is first read has none.
 func TestExpiredAccountKeepsImportsAndExports(t *testing.T) {
-	virtualtime.Parallel(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		a, expires := newAuthority(t, "x"), time.Now().Add(time.Hour)
 		var keys []string

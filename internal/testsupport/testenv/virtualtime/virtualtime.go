@@ -3,6 +3,7 @@ package virtualtime
 
 import (
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -24,10 +25,12 @@ func Test(t *testing.T, f func(*testing.T)) {
 	synctest.Test(t, f)
 }
 
-// Parallel is t.Parallel for a test that calls Test. With the race detector, it does nothing. Such tests never wait, so
-// they would keep the only processor from the tests in real time, whose connections then become stale.
+// Parallel is t.Parallel for a test that calls Test. Such a test never waits, so it would keep the processors from the
+// tests in real time, whose round trips then take a hundred times as long. So only the subtests of one test run side by
+// side, and that test must not call t.Parallel. With the race detector, they have only one processor, and run in turn.
 func Parallel(t *testing.T) {
-	if !testenv.Race {
+	isSubtest := strings.Contains(t.Name(), "/")
+	if isSubtest && !testenv.Race {
 		t.Parallel()
 	}
 }
