@@ -3,6 +3,7 @@ package proxy
 import (
 	"testing"
 
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -25,6 +26,7 @@ func TestStopAfterTheClientHasClosed(t *testing.T) {
 	only.withSubs(func(*subscriptions) {
 		testenv.Must(t, client.Send("SUB b 2\r\n")) // the relay waits for the lock
 		client.Close()
+		testenv.Eventually(t, "the client's reset", func() bool { return liveness.HasPeerClosed(only.client.Conn) })
 		inBackground(func() { _ = p.stop() })
 		<-p.shutdown.begun.Done()
 	})
