@@ -72,6 +72,69 @@ func TestConsumerStaysActiveAtNATSServer(t *testing.T) {
 	expect(t, s, 0, 2)
 }
 
+func TestConsumerStaysActiveWithoutARequest(t *testing.T) {
+	states := map[string]func(*testing.T, *slowPath, *cutReader){
+		"no API after a reconnect": func(t *testing.T, p *slowPath, r *cutReader) {
+			p.diverts.Store(true)
+			r.conn.Load().Close()
+			time.Sleep(9 * time.Second)
+			p.diverts.Store(false)
+		},
+		"another subscription blocks": func(t *testing.T, p *slowPath, r *cutReader) {
+			s := testenv.MustGet[*subscriber.Subscription](t)(r.Subscribe("b", subscriber.MaxPending(1, 0), subscriber.Block(time.Minute)))
+			testenv.Must(t, r.Flush(t.Context()))
+			p.fill(t, "b", 5, 1)
+			time.Sleep(20 * time.Second)
+			testenv.Must(t, s.Unsubscribe())
+		},
+	}
+	for state, enter := range states {
+		for name, option := range map[string]subscriber.Option{"Durable": asDurable, "Workers": asWorkers} {
+			t.Run(name+", "+state, func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+					p.addConsumer(t, map[string]any{"filter_subject": "a", "max_ack_pending": 1, "inactive_threshold": 5 * time.Second})
+					r, _ := p.program(t, taking(t, 0), option)
+					time.Sleep(time.Second / 2)
+					enter(t, p, r)
+					time.Sleep(10 * time.Second)
+					p.expectNoDelivery(t)
+				})
+			})
+		}
+	}
+}
+
+func TestReplayContinuesAfterItsConsumerExpired(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		var log passLog
+		r, _ := p.program(t, log.handler(taking(t, 2*time.Minute)), subscriber.Replay(), subscriber.MaxPending(2, 0))
+		p.fill(t, "a", 10, 1)
+		time.Sleep(25 * time.Minute)
+		log.expect(t, 1, upTo(10)...)
+		if len(r.events.All(subscriber.EventReplayFailed)) > 0 {
+			t.Error(&r.events)
+		}
+	})
+}
+
+// The login may ack only real messages.
+func TestRefusedEmptyAckIsNoError(t *testing.T) {
+	permissions := &broker.Permissions{Publish: broker.Subjects{Deny: []string{"$JS.ACK.S.d.*.0.>"}}}
+	cfg := broker.Config{NoAuthUser: "u", Users: []broker.User{{Name: "u", Permissions: permissions}}}
+	onSlowPath(t, cfg, func(t *testing.T, p *slowPath) {
+		p.addConsumer(t, map[string]any{"filter_subject": "a", "max_ack_pending": 1, "inactive_threshold": time.Hour})
+		r := newCutReader(t, p.url, p.dial)
+		s := replaying(t, r.Subscriber, "a", subscriber.Durable("d"))
+		time.Sleep(time.Minute)
+		testenv.Must(t, r.Flush(t.Context()))
+		if len(r.events.All(subscriber.EventReplayFailed)) > 0 {
+			t.Error(&r.events)
+		}
+		p.store(t, "a", 0, 2)
+		expect(t, s, 0, 2)
+	})
+}
+
 // expectNoDelivery checks that the consumer d exists, and has delivered nothing.
 func (s *streaming) expectNoDelivery(t *testing.T) {
 	t.Helper()
