@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -37,7 +38,7 @@ func dialBare(ctx context.Context, dialer *net.Dialer, security Security, addr, 
 	defer stop()
 	if err := s.handshake(tlsConfig, ops); err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("lab: connect to %s: %w", addr, err)
+		return nil, fmt.Errorf("lab: connect to %s: %w", addr, cmp.Or(ctx.Err(), err))
 	}
 	return s, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -70,15 +69,11 @@ func guardedRedundant() Contender {
 	return c
 }
 
-// connectNATS is nats.Connect, but tries again for StartTimeout: many processes start at the same time, and the broker
-// may answer late. A longer nats.Timeout would also change how the client reconnects, which the lab measures.
+// connectNATS is nats.Connect, but tries again for StartTimeout.
 func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	for deadline := time.Now().Add(StartTimeout); ; {
-		nc, err := nats.Connect(url, options...)
-		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Now().After(deadline) {
-			return nc, err
-		}
-	}
+	ctx, cancel := context.WithTimeout(context.Background(), StartTimeout)
+	defer cancel()
+	return retryTimeouts(ctx, func() (*nats.Conn, error) { return nats.Connect(url, options...) })
 }
 
 // joinNATS connects with nats.go and subscribes.

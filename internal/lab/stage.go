@@ -126,7 +126,7 @@ func (s *Stage) Login() (user, password string) {
 
 // connectFeed connects the feed and the receiver.
 func (s *Stage) connectFeed(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*StartTimeout) // for two clients
 	defer cancel()
 	if err := keepConnecting(ctx, s.Feed.Connect); err != nil {
 		return err
@@ -144,6 +144,22 @@ func keepConnecting(ctx context.Context, connect func(context.Context) error) er
 		ended := fault.Wait(ctx, 100*time.Millisecond)
 		if ended != nil {
 			return err
+		}
+	}
+}
+
+// retryTimeouts calls connect again after each timeout, until ctx ends: many processes start at the same time, and the
+// broker may answer late. A longer timeout would also change how the client reconnects, which the lab measures.
+func retryTimeouts[C any](ctx context.Context, connect func() (C, error)) (C, error) {
+	type timeoutError interface {
+		error
+		Timeout() bool
+	}
+	for {
+		client, err := connect()
+		reason, ok := errors.AsType[timeoutError](err)
+		if !ok || !reason.Timeout() || ctx.Err() != nil {
+			return client, err
 		}
 	}
 }
