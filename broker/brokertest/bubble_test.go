@@ -2,6 +2,7 @@ package brokertest_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -110,5 +111,28 @@ func TestAwaitIdleAfterAMessageAndInABlackHole(t *testing.T) {
 		b.Heal(t)
 		b.AwaitIdle(t, 500*time.Millisecond)
 		c.want(message("held"))
+	})
+}
+
+// A fault right after AwaitReconnect must not meet a client that still waits for the PONG after its SUBs.
+func TestAwaitReconnectIncludesTheLastPong(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sub.Close()
+		if _, err := sub.Subscribe("orders.>"); err != nil {
+			t.Fatal(err)
+		}
+		b.AwaitSubscribers(t, "orders.>", 1)
+		b.Latency(t, 10*time.Millisecond)
+		b.Reset(t)
+		b.AwaitReconnect(t)
+		synctest.Wait()
+		if n := sub.Stats().Connection.Connections; n != 2 {
+			t.Errorf("the client has completed %d connections, want 2", n)
+		}
 	})
 }

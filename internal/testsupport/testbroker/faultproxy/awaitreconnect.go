@@ -78,7 +78,7 @@ func (p *Proxy) awaitReconnectAfter(ctx context.Context, a *affectedConns, name 
 	err := p.awaitSubs(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {
 		checks++
 		m = p.matchLocked(a, name)
-		return len(m.missing) == 0
+		return len(m.missing) == 0 && !slices.ContainsFunc(m.pairs, replacement.lacksLastPong)
 	}, func() (string, []*record) {
 		p.matchMovesLocked()
 		return explainMissing(m.missing, m.free) + p.obstacleLocked(), affectedRecords(m.missing, m.free)

@@ -163,6 +163,15 @@ type replacement struct{ wanted, working lostConn }
 // readyAt returns since when the working connection replaces the wanted one.
 func (r replacement) readyAt() time.Time { return r.working.readyAt(r.wanted.subs) }
 
+// lacksLastPong reports whether one of Vigil's clients still waits for the PONG after its SUBs, which ends its
+// reconnect. If the test's next fault held that PONG back, the client would wait as for a slow login.
+func (r replacement) lacksLastPong() bool {
+	w := r.working
+	isNew := w.record != r.wanted.record
+	awaitsPong := w.hasServerID && w.clientPings.isOpenAfterSub()
+	return isNew && w.library.isVigil && awaitsPong
+}
+
 // matching is the result of match.
 type matching struct {
 	pairs   []replacement
