@@ -123,3 +123,37 @@ func TestDelayedStartAfterTheFirstConnection(t *testing.T) {
 		r.expectAllOrNoProof(t, 3)
 	})
 }
+
+// One of the losses comes after the server has created the consumer, and before the reader uses it.
+func TestDelayedStartKeepsTheProofWithItsOwnConsumer(t *testing.T) {
+	for wait := 25 * time.Millisecond; wait < 600*time.Millisecond; wait += 100 * time.Millisecond {
+		t.Run(wait.String(), func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				time.Sleep(time.Second) // a stream that is as new as the subscription may have replaced another
+				p.delay = 50 * time.Millisecond
+				r := &cutReader{got: make(chan uint64, 10)}
+				var isUp atomic.Bool
+				var latest atomic.Pointer[net.Conn]
+				dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+					if !isUp.Load() {
+						return nil, syscall.ECONNREFUSED
+					}
+					c, err := p.dial(ctx, network, address)
+					latest.Store(&c)
+					return c, err
+				}
+				r.Subscriber = connectReplay(t, p.url, subscriber.Config{NoWait: true, OnEvent: r.events.Add, Dial: dial})
+				r.read(t, subscriber.Durable("d"))
+				isUp.Store(true)
+				r.events.Next(t, subscriber.EventConnected)
+				time.Sleep(wait)
+				(*latest.Load()).Close()
+				p.fill(t, "a", 3, 1)
+				time.Sleep(20 * time.Second)
+				if e := r.events.Next(t, subscriber.EventCaughtUp); !e.NoneMissed || len(r.got) != 3 {
+					t.Errorf("%d of 3 messages have arrived: %v", len(r.got), e)
+				}
+			})
+		})
+	}
+}

@@ -126,6 +126,9 @@ func TestRefusedEmptyAckIsNoError(t *testing.T) {
 		r := newCutReader(t, p.url, p.dial)
 		s := replaying(t, r.Subscriber, "a", subscriber.Durable("d"))
 		time.Sleep(time.Minute)
+		if n := p.inProgress.Load(); n != 1 {
+			t.Errorf("%d empty acks, want none after the refusal of the first", n)
+		}
 		testenv.Must(t, r.Flush(t.Context()))
 		if len(r.events.All(subscriber.EventReplayFailed)) > 0 {
 			t.Error(&r.events)
