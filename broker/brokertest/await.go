@@ -136,6 +136,8 @@ func (b *Broker) AwaitReconnect(t testing.TB, bounds ...Bound) Reconnect {
 
 // AwaitIdle waits until the broker and all clients have been idle for the duration quiet: no message
 // was sent, and no client has connected or disconnected. PING and PONG are ignored. [By] has no effect.
+//
+// Durable and Workers send a message at least every second if their consumer has an inactive_threshold.
 func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 	t.Helper()
 	ctx, cancel, _ := b.waitContext(t, bounds)

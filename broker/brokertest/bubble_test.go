@@ -136,3 +136,30 @@ func TestAwaitReconnectIncludesTheLastPong(t *testing.T) {
 		}
 	})
 }
+
+// The PONG after a later SUB is no part of the reconnect. Here it waits after messages that the client does not read.
+func TestAwaitReconnectIgnoresLaterPings(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sub.Close()
+		if _, err := sub.Subscribe("unread", subscriber.MaxPending(1, 0), subscriber.Block(time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		b.AwaitSubscribers(t, "unread", 1)
+		b.Reset(t)
+		time.Sleep(2 * time.Second)
+		for range 100 {
+			b.Publish(t, "unread", make([]byte, 20_000))
+		}
+		if _, err := sub.Subscribe("later"); err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = sub.Flush(t.Context()) }()
+		synctest.Wait()
+		b.AwaitReconnect(t, brokertest.Within(10*time.Second))
+	})
+}

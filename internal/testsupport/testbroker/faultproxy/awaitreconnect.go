@@ -75,12 +75,16 @@ func (p *Proxy) awaitReconnectAfter(ctx context.Context, a *affectedConns, name 
 	lost := withFault(a.expected, name)
 	var m matching
 	checks := 0
+	lacksPong := func(r replacement) bool { return r.isAwaited(name) && r.lacksLastPong() }
 	err := p.awaitSubs(ctx, fmt.Sprintf("%s to be back after %s", clientsText(len(lost), name), a.name), func() bool {
 		checks++
 		m = p.matchLocked(a, name)
-		return len(m.missing) == 0 && !slices.ContainsFunc(m.pairs, replacement.lacksLastPong)
+		return len(m.missing) == 0 && !slices.ContainsFunc(m.pairs, lacksPong)
 	}, func() (string, []*record) {
 		p.matchMovesLocked()
+		if i := slices.IndexFunc(m.pairs, lacksPong); i >= 0 && len(m.missing) == 0 {
+			return "a client waits for the PONG after its SUBs", []*record{m.pairs[i].working.record}
+		}
 		return explainMissing(m.missing, m.free) + p.obstacleLocked(), affectedRecords(m.missing, m.free)
 	})
 	backAt := time.Now()
@@ -118,7 +122,7 @@ func (p *Proxy) backAtLocked(a *affectedConns, m matching, name string) time.Tim
 	}
 	at := a.at
 	for _, pair := range m.pairs {
-		if pair.wanted.fault != nil && (name == "" || pair.wanted.name == name) {
+		if pair.isAwaited(name) {
 			at = latest(at, latest(pair.readyAt(), released[pair.working.record]))
 		}
 	}

@@ -163,13 +163,18 @@ type replacement struct{ wanted, working lostConn }
 // readyAt returns since when the working connection replaces the wanted one.
 func (r replacement) readyAt() time.Time { return r.working.readyAt(r.wanted.subs) }
 
+// isAwaited reports whether a fault has affected the wanted connection, and its client has this name, if that is not "".
+func (r replacement) isAwaited(name string) bool {
+	return r.wanted.fault != nil && (name == "" || r.wanted.name == name)
+}
+
 // lacksLastPong reports whether one of Vigil's clients still waits for the PONG after its SUBs, which ends its
 // reconnect. If the test's next fault held that PONG back, the client would wait as for a slow login.
 func (r replacement) lacksLastPong() bool {
 	w := r.working
-	isNew := w.record != r.wanted.record
+	hasResubscribed := w.record != r.wanted.record && len(r.wanted.subs) > 0
 	awaitsPong := w.hasServerID && w.clientPings.isOpenAfterSub()
-	return isNew && w.library.isVigil && awaitsPong
+	return hasResubscribed && w.library.isVigil && awaitsPong
 }
 
 // matching is the result of match.
