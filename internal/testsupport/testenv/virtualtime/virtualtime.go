@@ -26,7 +26,7 @@ func Test(t *testing.T, f func(*testing.T)) {
 }
 
 // Parallel is t.Parallel for a test that calls Test. Such a test never waits, so it would keep the processors from the
-// tests in real time, whose round trips then take a hundred times as long. So only the subtests of one test run side by
+// tests in real time, whose round trips then take much longer. So only the subtests of one test run side by
 // side, and that test must not call t.Parallel. With the race detector, they have only one processor, and run in turn.
 func Parallel(t *testing.T) {
 	isSubtest := strings.Contains(t.Name(), "/")
