@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -98,4 +99,24 @@ func TestReconnectToLateServer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Attempt.Late returns false as soon as Attempt.Answered has begun. That result must not close the connection.
+func TestCheckIsDueWhileInfoIsReported(t *testing.T) {
+	bubble(t, Config{}, func(r *rig) {
+		a := &attempt{search: search.Attempt{
+			LateAfter: progressInterval,
+			Connected: func() {},
+			Late:      func(time.Duration, error) bool { return false },
+			Answered: func() time.Duration {
+				time.Sleep(2 * progressInterval)
+				return search.FirstProgressTimeout
+			},
+		}}
+		got := r.client.dialer.dialAddress(r.t.Context(), a, address, new(dialSockets))
+		defer got.conn.dismiss()
+		if got.conn == nil {
+			r.t.Errorf("the login has failed: %v", got.loss)
+		}
+	})
 }
