@@ -58,6 +58,9 @@ func (e *engine) checkedConfig(request *api.StreamRequest) (api.StreamConfig, *a
 		}
 	}
 	err := cmp.Or(config.Check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config), config.CheckReplicas())
+	if err == nil && request.Pedantic && config.MirrorDirect != request.MirrorDirect {
+		err = api.ErrPedanticMirrorDirect
+	}
 	return config, err
 }
 

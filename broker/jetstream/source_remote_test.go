@@ -191,3 +191,11 @@ func TestOriginInAnotherAccount(t *testing.T) {
 	awaitCopies(t, b, "ALL", messages)
 	awaitCopies(t, a, "Q", 0)
 }
+
+func TestPedanticMirrorDirect(t *testing.T) {
+	r := newTestEngine(t)
+	r.put("O", `"subjects":["o"]`)
+	const request = `{"name":"M","storage":"memory","mirror":{"name":"O"},"pedantic":true,"mirror_direct":%v}`
+	r.expectParts("another value", r.answerTo("STREAM.CREATE.M", fmt.Sprintf(request, true)), `"err_code":10157`)
+	r.expectParts("the origin's value", r.answerTo("STREAM.CREATE.M", fmt.Sprintf(request, false)), `"did_create":true`)
+}

@@ -172,6 +172,9 @@ func (c *StreamConfig) CheckPedantic(completed *StreamConfig, limits *Limits) *E
 	return nil
 }
 
+// ErrPedanticMirrorDirect is for a mirror whose mirror_direct differs from allow_direct of its origin.
+var ErrPedanticMirrorDirect = errPedanticStream("mirror_direct must be equal to allow_direct of the origin stream")
+
 func errPedanticStream(text string) *Error {
 	return Errorf(400, 10157, "pedantic mode: %s", text)
 }
