@@ -17,8 +17,8 @@ type accountState struct {
 	*delivery.Table
 	name   string
 	number int // its key in accounts.byNumber
-	// links is nil or empty for most accounts.
-	links atomic.Pointer[[]accountLink]
+	// links is nil for most accounts.
+	links atomic.Pointer[linkIndex]
 	// latencies publishes the results of latency measurements for the account's services.
 	latencies accountEvents
 
@@ -65,7 +65,7 @@ func (a *accounts) tableLocked(name string) *accountState {
 		if a.byName == nil {
 			a.byName, a.byNumber = make(map[string]*accountState), make(map[int]*accountState)
 		}
-		t = &accountState{Table: delivery.NewTable(name), name: name, number: a.created}
+		t = &accountState{Table: delivery.NewTable(name, a.participants.domain()), name: name, number: a.created}
 		a.created++
 		a.byName[name], a.byNumber[t.number] = t, t
 	}

@@ -26,7 +26,7 @@ const maxQueuedEvents = 1 << 12
 // publish queues an event in e, for the subscribers in an account. All calls for e should name the same account. It calls
 // create only if the event has subscribers. If create returns nil, there is no event.
 func (a *accounts) publish(e *accountEvents, routes *accountState, subject string, create func() []byte) {
-	if !routes.HasSubscribers(subject) && len(a.linksOf(routes, []byte(subject))) == 0 {
+	if !routes.HasSubscribers(subject) && len(a.linksOf(routes, []byte(subject), nil)) == 0 {
 		return // the subject has no subscriber in the account, and no other account imports it
 	}
 	text := create()

@@ -15,6 +15,7 @@ type routeLinks struct {
 	client   *client
 	from     *accountState
 	links    []accountLink
+	alias    []byte // of the subject, if the client has named the JetStream domain
 }
 
 func (r *routeLinks) Follow(destination []byte, op wire.Op, origin delivery.Origin) (delivered bool) {
@@ -31,7 +32,8 @@ func (r *routeLinks) HasService() bool {
 func (r *routeLinks) EachImport(published []byte, f func(account string, mapped []byte, isService bool)) {
 	for i := range r.links {
 		if l := &r.links[i]; l.reply == nil {
-			f(l.to.name, l.subject(published), l.service)
+			mapped, _ := l.subject(published)
+			f(l.to.name, mapped, l.service)
 		}
 	}
 }
@@ -51,7 +53,7 @@ func (r *routeLinks) follow(l *accountLink, path []*accountState, target []byte,
 			return false
 		}
 	}
-	mapped := l.subject(target)
+	mapped, alias := l.subject(target)
 	// The imported service may be a request to the broker itself. The answer goes directly to the client.
 	if l.service {
 		if found := r.system.findRequest(mapped, l.to.name); found != nil {
@@ -99,11 +101,15 @@ func (r *routeLinks) follow(l *accountLink, path []*accountState, target []byte,
 	default:
 		origin = origin.AsImport()
 	}
-	delivered = c.DeliverIn(l.to.Table, mapped, &forwarded, origin)
+	checkedAlias := alias
+	if alias == nil && len(path) == 1 && bytes.Equal(mapped, target) { // the permissions in the other account may name the domain, too
+		checkedAlias = r.alias
+	}
+	delivered = c.DeliverIn(l.to.Table, mapped, checkedAlias, &forwarded, origin)
 	if !l.service && l.reply == nil {
 		return delivered // saves the search for links
 	}
-	for _, next := range a.linksOf(l.to, mapped) {
+	for _, next := range a.linksOf(l.to, mapped, alias) {
 		next.share = l.share // the client's own account decides about its details
 		if l.continuesWith(&next, path) {
 			delivered = r.follow(&next, append(path, l.to), mapped, &forwarded, origin) || delivered

@@ -245,7 +245,7 @@ func (changed changedLinks) applyLocked() {
 		for _, list := range t.linksFrom {
 			links = append(links, list...)
 		}
-		t.links.Store(&links)
+		t.links.Store(newLinkIndex(links))
 		t.Invalidate() // cached routes have the old links
 	}
 }

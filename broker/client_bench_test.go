@@ -81,3 +81,27 @@ func BenchmarkQueueGroup(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkImports measures the cost of a message with a new subject, in an account from which many others import.
+func BenchmarkImports(b *testing.B) {
+	for _, imports := range []int{10, 3000} {
+		b.Run(fmt.Sprintf("imports=%d", imports), func(b *testing.B) {
+			var cfg Config
+			for n := range imports {
+				rules := &AccountRules{Imports: []Import{{Account: GlobalAccount, Subject: fmt.Sprintf("events.t%d.>", n)}}}
+				cfg.Accounts = append(cfg.Accounts, Account{Name: fmt.Sprint("T", n), Rules: rules})
+			}
+			publisher := discardClient(b, newBroker(cfg.WithDefaults()), 1, quietConnect)
+			const batch = 500
+			reads := make([]string, 200) // with more subjects than the cache holds
+			for n := range batch * len(reads) {
+				reads[n/batch] += fmt.Sprintf("PUB events.t%d.order.%d 0\r\n\r\n", n%10, n)
+			}
+			for n := 0; b.Loop(); n++ { // one iteration is one message
+				if n%batch == 0 {
+					publisher.feed(b, reads[n/batch%len(reads)])
+				}
+			}
+		})
+	}
+}

@@ -22,13 +22,13 @@ func (c *client) AnswerRequest(op wire.Op) {
 	}
 }
 
-func (c *client) LinksOf(subject []byte) delivery.Links {
+func (c *client) LinksOf(subject, alias []byte) delivery.Links {
 	from := c.inUse.account
-	links := c.broker.accounts.linksOf(from, subject)
+	links := c.broker.accounts.linksOf(from, subject, alias)
 	if len(links) == 0 {
 		return nil
 	}
-	return &routeLinks{c.broker.accounts, c.broker.system, c, from, links}
+	return &routeLinks{c.broker.accounts, c.broker.system, c, from, links, alias}
 }
 
 func (c *client) Refusal(subject []byte) []byte {

@@ -280,12 +280,13 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 			Isolated:         connect.Isolate,
 			Cluster:          cmp.Or(connect.Cluster, connect.Name),
 		},
-		isLeafNode:    true,
-		account:       id.account,
-		user:          id.user,
-		maxInput:      cmp.Or(id.maxPayload, -1), // for the parser, -1 allows only empty messages
-		detectionTime: a.settings.cfg.LeafPort.DetectionTime,
-		pausedWait:    a.settings.cfg.LeafPort.PausedWait,
+		isLeafNode:       true,
+		account:          id.account,
+		user:             id.user,
+		permittedExports: own.Import,
+		maxInput:         cmp.Or(id.maxPayload, -1), // for the parser, -1 allows only empty messages
+		detectionTime:    a.settings.cfg.LeafPort.DetectionTime,
+		pausedWait:       a.settings.cfg.LeafPort.PausedWait,
 	})
 	lc.ready = true
 	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}

@@ -32,17 +32,18 @@ func (p *participantConn) LinkTo(subject []byte) service.Link {
 // use a routing table.
 func (a *accounts) eachSub(from *accountState, subject []byte, f func(*delivery.Sub)) {
 	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
-	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)
-	find = func(in *accountState, subject []byte, via *accountLink, path []*accountState) {
+	var find func(in *accountState, subject, alias []byte, via *accountLink, path []*accountState)
+	find = func(in *accountState, subject, alias []byte, via *accountLink, path []*accountState) {
 		in.EachSubOfAll(subject, f)
-		links := a.linksOf(in, subject)
+		links := a.linksOf(in, subject, alias)
 		for i := range links {
 			if l := &links[i]; via == nil || via.continuesWith(l, path) {
-				find(l.to, l.subject(subject), l, append(path, in))
+				mapped, mappedAlias := l.subject(subject)
+				find(l.to, mapped, mappedAlias, l, append(path, in))
 			}
 		}
 	}
-	find(from, subject, nil, nil)
+	find(from, subject, nil, nil, nil)
 }
 
 // leafLink implements [service.Link] with the sums of its connections.

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/subject"
@@ -39,8 +38,7 @@ type streamSubscription struct {
 
 // The IDs of the subscriptions that belong to neither a stream nor a listener.
 const (
-	sidAPI    = "api"
-	sidDomain = "domain" // for the API under the domain's name
+	sidAPI = "api"
 	// These two are prefixes: each consumer has its own subscriptions.
 	sidAck         = "ack"
 	sidFlowControl = "fc"
@@ -130,16 +128,6 @@ func (x *subscriptions) handOver(old, s *stream) {
 	for _, sid := range s.sids {
 		x.streams[sid] = streamSubscription{sid, s}
 	}
-}
-
-// sidOf returns the ID of the subscription through which a stream gets the messages with a subject, or "".
-func (s *stream) sidOf(target []byte) string {
-	for pattern, sid := range s.sids {
-		if (store.Filter{pattern}).Matches(target) {
-			return sid
-		}
-	}
-	return ""
 }
 
 // subscribeAcks subscribes to a consumer's subjects for acks and flow control. One subscription to $JS.ACK.> would not do

@@ -200,7 +200,7 @@ func TestMessagesOfTheBrokerAreNoRequests(t *testing.T) {
 	}
 }
 
-// The subject of a bucket in a domain is no request. A stream import still does not reach it.
+// The subject of a bucket in a domain is no request. An import of $JS.> does not cover it.
 func TestRepublishToABucketOfAnotherAccount(t *testing.T) {
 	b := startWithStreams(t, `imports: [{service: {account: B, subject: "$JS.here.API.>"}, to: "other.>"}], exports: [{stream: ">"}]`,
 		`exports: [{service: "$JS.here.API.>"}], imports: [{stream: {account: A, subject: "$JS.>"}}]`, "")

@@ -15,7 +15,7 @@ import (
 // looks at random slots. It usually finds a suitable member after a few of them.
 type groupRoute struct {
 	matchedGroup
-	subject []byte // the published subject of the route
+	subject, alias []byte // of the route, see Domain.Resolve
 	// checked are the permissions of the last member that was checked, and mayReceive the result.
 	// Members of a group usually have the same user.
 	checked    *permit.Permissions
@@ -42,7 +42,7 @@ func (g *groupRoute) permits(s *Sub) bool {
 		return true
 	}
 	if perms != g.checked {
-		g.checked, g.mayReceive = perms, perms.MayReceive(g.subject, g.Name)
+		g.checked, g.mayReceive = perms, perms.MayReceive(g.subject, g.alias, g.Name)
 	}
 	return g.mayReceive
 }
@@ -212,6 +212,7 @@ func (p *publisher) deliverOnce(stage *stage, s *Sub, op *wire.Op, sender *Endpo
 	}
 	perms := s.Owner.grant.Load().Permissions
 	t.tracksReplies = perms.Responses() != nil
+	t.checksStored = p.checksStored(perms)
 	t.checkOnce = s.Owner != p.client && !t.tracksReplies
 	return p.deliver(t, op, sender)
 }

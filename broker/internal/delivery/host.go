@@ -15,8 +15,9 @@ type Host interface {
 	InSystemAccount() bool
 	// IsRequest reports whether the broker itself answers the client's messages to a subject below $SYS.
 	IsRequest(subject []byte) bool
-	// LinksOf returns the links from a subject to other accounts, or nil.
-	LinksOf(subject []byte) Links
+	// LinksOf returns the links from a subject to other accounts, or nil. The arguments are the results of
+	// [Domain.Resolve]. The links keep alias.
+	LinksOf(subject, alias []byte) Links
 
 	// These are called for unusual messages.
 

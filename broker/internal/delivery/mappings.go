@@ -54,12 +54,13 @@ func (t *Table) SetMappings(m Mappings) {
 	}
 }
 
-// Map returns the subject to which the account's mappings send a message. It is empty if they drop the message.
-func (t *Table) Map(published []byte) []byte {
+// Map returns the subject to which the account's mappings and the Domain send a message, as [Domain.Resolve] does. It is
+// empty if they drop the message.
+func (t *Table) Map(published []byte) (meaning, alias []byte) {
 	if m := t.mappings.Load(); m != nil {
-		return m.apply(new([]byte), published)
+		published = m.apply(new([]byte), published)
 	}
-	return published
+	return t.domain.Resolve(published)
 }
 
 // MappedSubjects returns the subjects that have a mapping.

@@ -12,6 +12,7 @@ import (
 // published to orders.new to a consumer's inbox.
 func (p *publisher) publishForParticipant(op *wire.Op) {
 	r := p.lookup(op.SID)
+	r.address(op)
 	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
 	// Without one, deliver builds the MSG from op, with <subject>.
 	op.Tail = nil

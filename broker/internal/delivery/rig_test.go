@@ -19,7 +19,7 @@ type testAccount struct {
 }
 
 func newTestAccount() *testAccount {
-	return &testAccount{NewTable("test"), stale.NewChecker(heartbeat.Within(time.Minute))}
+	return &testAccount{NewTable("test", Domain{}), stale.NewChecker(heartbeat.Within(time.Minute))}
 }
 
 // testClient is a client without a socket. It is its own host, which has no features.
@@ -30,7 +30,7 @@ type testClient struct {
 	parser wire.Parser
 }
 
-func (c *testClient) LinksOf([]byte) Links      { return nil }
+func (c *testClient) LinksOf(_, _ []byte) Links { return nil }
 func (c *testClient) LogDenied(string, []byte)  {}
 func (c *testClient) Refusal([]byte) []byte     { return nil }
 func (c *testClient) CountNoSubscribers(uint64) {}

@@ -59,7 +59,7 @@ func (p *publisher) copyMembers(r *route, group *queueGroup) {
 	var subs []*Sub
 	group.Each(func(s *Sub) { subs = append(subs, s) })
 	g, subject := r.small, r.groups[0].subject
-	g.members = p.targets(nil, subject, subs)
+	g.members = p.targets(nil, subject, r.groups[0].alias, subs)
 	p.completeTargets(g.members, subject)
 	for i := range g.members {
 		g.cost += targetCost + len(g.members[i].start)

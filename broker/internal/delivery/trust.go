@@ -62,8 +62,8 @@ func (t *Table) LeadsToAPI(published []byte) bool {
 	})
 }
 
-// isForBucket reports whether s is the subject of a key-value or object bucket in a domain. It has the prefix of the
-// API, but JetStream only stores the message. So a stream may republish to it.
+// isForBucket reports whether s is the subject of a key-value or object bucket in another server's domain. It has the
+// prefix of the API, but JetStream only stores the message. So a stream may republish to it.
 func isForBucket(s []byte) bool {
 	hasDomain := !hasPrefix(s, "$JS.API.")
 	return hasDomain && (subject.Match("$JS.*.API.$KV.>", s) || subject.Match("$JS.*.API.$O.>", s))

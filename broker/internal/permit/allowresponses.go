@@ -37,7 +37,7 @@ const (
 // Allow adds the reply subject of a message that the client receives. It does nothing if the client
 // has no allow_responses, or may publish to that subject anyway.
 func (a *AllowedReplies) Allow(reply []byte, perms *Permissions) {
-	if perms == nil || perms.responses == nil || perms.MayPublish(reply) {
+	if perms == nil || perms.responses == nil || perms.MayPublish(reply, nil) {
 		return
 	}
 	now := time.Now()

@@ -50,6 +50,7 @@ type Responses struct {
 // fields get the defaults. Invalid rules are left out: CheckRule reports them.
 func New(publish, subscribe Subjects, responses *Responses) *Permissions {
 	p := &Permissions{publish: newRules(publish), subscribe: newRules(subscribe)}
+	p.publish.deny.dropQueues()
 	if responses != nil {
 		p.responses = &Responses{cmp.Or(responses.Max, defaultMaxResponses), cmp.Or(responses.Expires, defaultResponseExpires)}
 		// As in nats-server, allow_responses forbids publishing to other subjects, unless they are
@@ -82,38 +83,60 @@ func parseRules(patterns []string) ruleSet {
 	return set
 }
 
+// dropQueues makes each rule apply to its whole subject. A role in a JWT can name a queue group in a rule for publishing,
+// which would then deny nothing.
+func (s ruleSet) dropQueues() {
+	for _, list := range s {
+		for i := range list {
+			list[i].queue = ""
+		}
+	}
+}
+
 // MayPublish reports whether the client may publish to a subject at any time. If not, it may still be
-// allowed to reply to a request, see AllowedReplies.
-func (p *Permissions) MayPublish(subj []byte) bool {
-	return p == nil || p.publish.allows(subj, nil)
+// allowed to reply to a request, see AllowedReplies. alias is another spelling of the subject, or nil.
+func (p *Permissions) MayPublish(subj, alias []byte) bool {
+	return p == nil || p.publish.allows(subj, alias, nil)
 }
 
 // MaySubscribe reports whether the client may subscribe to a subject. The queue is empty for a
 // plain subscription. As in nats-server, a wildcard subject is checked like any other subject.
 // MayReceive then checks each message.
 func (p *Permissions) MaySubscribe(pattern, queue []byte) bool {
-	return p == nil || p.subscribe.allows(pattern, queue)
+	return p == nil || p.subscribe.allows(pattern, nil, queue)
 }
 
 // MayReceive reports whether a matching subscription may receive messages of a subject. A wildcard
 // subscription only receives messages of subjects to which the client may also subscribe without a
-// wildcard.
-func (p *Permissions) MayReceive(subj []byte, queue string) bool {
-	return p == nil || p.subscribe.allows(subj, []byte(queue))
+// wildcard. alias is as in MayPublish.
+func (p *Permissions) MayReceive(subj, alias []byte, queue string) bool {
+	return p == nil || p.subscribe.allows(subj, alias, []byte(queue))
 }
 
-// allows reports whether the rules allow a subject. queue is the queue group of a subscription. It is
-// empty for a plain subscription, and for publishing.
-func (r *rules) allows(subj, queue []byte) bool {
-	if r.denyByDefault {
-		plain, grouped, named := r.allow.match(subj, queue)
-		// If a subject has rules for certain queue groups, only these groups are allowed.
-		if allowed := plain && !grouped || named; !allowed {
-			return false
-		}
+// LimitsReceiving reports whether MayReceive can return false.
+func (p *Permissions) LimitsReceiving() bool {
+	return p != nil && (p.subscribe.denyByDefault || len(p.subscribe.deny) > 0)
+}
+
+// allows reports whether the rules allow a subject. With an alias, a deny of either spelling denies, and otherwise an allow
+// of either allows. queue is the queue group of a subscription. It is empty for a plain subscription, and for publishing.
+func (r *rules) allows(subj, alias, queue []byte) bool {
+	hasAlias := alias != nil
+	if r.hasDeny(subj, queue) || hasAlias && r.hasDeny(alias, queue) {
+		return false
 	}
+	return !r.denyByDefault || r.hasAllow(subj, queue) || hasAlias && r.hasAllow(alias, queue)
+}
+
+func (r *rules) hasDeny(subj, queue []byte) bool {
 	plain, _, named := r.deny.match(subj, queue)
-	return !plain && !named
+	return plain || named
+}
+
+func (r *rules) hasAllow(subj, queue []byte) bool {
+	plain, grouped, named := r.allow.match(subj, queue)
+	// If a subject has rules for certain queue groups, only these groups are allowed.
+	return plain && !grouped || named
 }
 
 // match reports which kinds of rules match a subject: plain are rules without a queue group,

@@ -35,10 +35,17 @@ func BenchmarkPermissions(b *testing.B) {
 			}
 			p := New(Subjects{Allow: allow}, Subjects{}, nil)
 			for b.Loop() {
-				if !p.MayPublish([]byte("orders.7.new")) {
+				if !p.MayPublish([]byte("orders.7.new"), nil) {
 					b.Fatal("not allowed")
 				}
 			}
 		})
+	}
+}
+
+func TestPublishDenyWithQueueGroup(t *testing.T) {
+	p := New(Subjects{Deny: []string{"jobs.> workers"}}, Subjects{}, nil)
+	if p.MayPublish([]byte("jobs.new"), nil) || !p.MayPublish([]byte("other"), nil) {
+		t.Error("the rule must deny its subject, and no other")
 	}
 }

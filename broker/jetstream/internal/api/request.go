@@ -20,7 +20,7 @@ const Prefix = "$JS.API."
 
 // Request is a request to the JetStream API.
 type Request struct {
-	Subject string   // without Prefix or the prefix of a domain; "" for a chunk of a restore
+	Subject string   // without Prefix; "" for a chunk of a restore
 	Names   []string // tokens of the subject after the verb, for example the names of a stream and a consumer
 	Kind    string   // a part of the answer's type, such as "stream_create"
 	Reply   []byte
