@@ -70,8 +70,12 @@ func (s *sources) configuration(path string) (*File, error) {
 		return nil, &Error{[]Problem{{Text: err.Error()}}}
 	}
 	r := &reader{read: s.read, file: new(File), monitorKeys: make(map[string]item), fieldKeys: make(map[string]item)}
-	r.readMap(item{node: &node{position: position{path, 0}, value: t}}, topKeys)
+	top := item{node: &node{position: position{path, 0}, value: t}}
+	r.readMap(top, topKeys)
 	r.finish()
+	if len(r.problems) == 0 { // another problem may be the reason for a missing login
+		r.checkLoginsExist(top)
+	}
 	if len(r.problems) > 0 {
 		return nil, &Error{r.problems}
 	}

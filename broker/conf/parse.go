@@ -50,6 +50,8 @@ type node struct {
 type table struct {
 	names  []string
 	values map[string]*node
+	// overridden has the earlier values of keys that are set twice.
+	overridden []item
 }
 
 func newTable() *table { return &table{values: make(map[string]*node)} }
@@ -244,6 +246,9 @@ func (p *parser) entry(t *table, inBraces bool) error {
 
 // set sets the value of a key. It reports whether the key had one already.
 func (t *table) set(key string, value *node) (replaced bool) {
+	if old := t.values[key]; old != nil {
+		t.overridden = append(t.overridden, item{key, old})
+	}
 	t.values[key] = value
 	if replaced = len(t.values) == len(t.names); !replaced {
 		t.names = append(t.names, key)
@@ -318,6 +323,7 @@ func (p *parser) include(t *table) error {
 	if err != nil {
 		return p.errorAt(line, "include", "%v", err)
 	}
+	t.overridden = append(t.overridden, included.overridden...)
 	for _, key := range included.names {
 		if t.set(key, included.values[key]) {
 			p.warnings = append(p.warnings, Problem{p.file, line, "include", key + " is set twice; the value in " + path + " is used"})

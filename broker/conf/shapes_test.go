@@ -116,7 +116,6 @@ server_name: n1
 client_advertise: "nats.example.com:4222"
 `, []string{``}},
 	{"times as numbers", "ping_interval: 20\nwrite_deadline: 4\nno_header_support: true\nmax_subscriptions: 0\n", []string{``}},
-	{"an empty list of users", "authorization { users: [] }", []string{``, `"user":"x"`}},
 	{"a user without a password", "authorization { users: [{user: a}] }", []string{``, `"user":"a"`, `"user":"a","pass":"x"`}},
 	{"ways to come", `authorization { users: [
   {user: page, password: p, allowed_connection_types: [websocket]}

@@ -141,7 +141,7 @@ func (r *reader) finishTrust() bool {
 	hasOwnLogins := len(l.users) > 0 || len(l.accounts) > 0 || l.userKey.node != nil || l.tokenKey.node != nil || l.noAuthUserKey.node != nil
 	switch {
 	case len(t.jwts) == 0:
-		return true // an error was reported before
+		return false // the list is empty, or its errors were reported
 	case t.accounts == nil:
 		r.errorf(t.operatorKey, "needs a resolver, which provides the JWTs of accounts")
 		return true
