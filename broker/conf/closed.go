@@ -55,3 +55,12 @@ func (i item) search(path ...string) (found []item) {
 	}
 	return found
 }
+
+// allowList reads a list that allows only its entries. The broker treats an empty list like a missing
+// one, so that is an error. noun names an entry in that error.
+func (r *reader) allowList(i item, noun string) []string {
+	if list, ok := i.value.([]*node); ok && len(list) == 0 {
+		r.errorf(i, "is empty; add an entry, or remove the key to allow every %s", noun)
+	}
+	return r.texts(i)
+}

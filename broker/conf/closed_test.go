@@ -40,3 +40,9 @@ func TestEmptyKeyKeepsOtherLogins(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyAllowLists(t *testing.T) {
+	wantEmptyKeys(t, map[string]string{
+		"resolver_pinned_accounts: []": "resolver_pinned_accounts",
+	})
+}
