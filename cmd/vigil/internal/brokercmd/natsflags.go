@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"vigil/broker"
+	"vigil/broker/login"
 	"vigil/internal/programs/cli"
 )
 
@@ -23,8 +24,8 @@ type natsFlags struct {
 
 func (n *natsFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&n.user, "user", "", "user that clients must log in as, with --pass; other users of this machine can read both")
-	flags.StringVar(&n.password, "pass", "", "password for --user")
-	flags.StringVar(&n.token, "auth", "", "token with which clients must log in; other users of this machine can read it")
+	flags.StringVar(&n.password, "pass", "", "password for --user, or its bcrypt hash")
+	flags.StringVar(&n.token, "auth", "", "token with which clients must log in, or its bcrypt hash; other users of this machine can read it")
 	flags.BoolVarP(&n.trace, "trace", "V", false, "has no effect: messages are never logged")
 	flags.StringVar(&n.signal, "signal", "", "send `signal[=PID]` to a running broker and exit: reload, reopen, ldm, quit, term or stop; PID can be a pid file; also -sl")
 }
@@ -34,16 +35,18 @@ func (n *natsFlags) addLogin(c *broker.Config) error {
 	switch {
 	case n.user == "" && n.password == "" && n.token == "":
 		return nil
+	case c.Login != nil:
+		return cli.Usagef("--user, --pass, --auth: the configuration file has an operator, whose JWTs define all users; remove the flags")
 	case len(c.Users) > 0:
 		return cli.Usagef("--user, --pass, --auth: the configuration file has users already")
 	case n.token != "" && n.user+n.password != "":
 		return cli.Usagef("--auth cannot be combined with --user and --pass")
 	case n.token != "":
-		c.Users = []broker.User{{Proof: broker.Token(n.token)}}
+		c.Users = []broker.User{{Proof: login.Token(n.token)}}
 	case n.user == "" || n.password == "":
 		return cli.Usagef("--user and --pass: want both")
 	default:
-		c.Users = []broker.User{{Name: n.user, Proof: broker.Password(n.password)}}
+		c.Users = []broker.User{{Name: n.user, Proof: login.Password(n.password)}}
 	}
 	return nil
 }

@@ -8,8 +8,10 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/crypto/bcrypt"
 
 	"vigil/broker"
+	"vigil/broker/login"
 )
 
 // rootCommand returns the program with only the commands of this package.
@@ -22,6 +24,8 @@ func rootCommand() *cobra.Command {
 func TestWrongLoginFlags(t *testing.T) {
 	for flags, c := range map[natsFlags]broker.Config{
 		{user: "ann"}:                            {},
+		{token: "y"}:                             {Login: new(login.Operator)},
+		{user: "ann", password: "y"}:             {Login: new(login.Operator)},
 		{password: "x"}:                          {},
 		{token: "x", user: "ann", password: "x"}: {},
 		{token: "x"}:                             {Users: []broker.User{{Name: "ann"}}},
@@ -76,6 +80,24 @@ func TestFlagsWithOneDash(t *testing.T) {
 	} {
 		if got := strings.Join(WithLongFlags(strings.Fields(line)), " "); got != want {
 			t.Errorf("%s: got %s", line, got)
+		}
+	}
+}
+
+func TestHashInLoginFlags(t *testing.T) {
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, flags := range []natsFlags{{user: "ann", password: string(hash)}, {token: string(hash)}} {
+		var c broker.Config
+		if err := flags.addLogin(&c); err != nil {
+			t.Fatal(err)
+		}
+		for given, want := range map[string]bool{"secret": true, string(hash): false} {
+			if got := c.Users[0].Proof.Proves(&broker.Credentials{Password: given, Token: given}); got != want {
+				t.Errorf("%+v: %q logs in: %t", flags, given, got)
+			}
 		}
 	}
 }
