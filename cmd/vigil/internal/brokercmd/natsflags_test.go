@@ -101,3 +101,16 @@ func TestHashInLoginFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyLoginFlags(t *testing.T) {
+	for _, flag := range []string{"--user", "--pass", "--auth", "--config"} {
+		b := newBrokerFlags()
+		if err := b.flags.Parse([]string{flag, ""}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := b.config(nil)
+		if err == nil || !strings.Contains(err.Error(), flag+" is empty") {
+			t.Errorf("%s: %v", flag, err)
+		}
+	}
+}
