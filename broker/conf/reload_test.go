@@ -1,0 +1,86 @@
+//go:build slow
+
+package conf
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nkeys"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testenv/natsclient"
+)
+
+// configOf returns the configuration in text, with a free port.
+func configOf(t *testing.T, text string) broker.Config {
+	cfg := must(Read(write(t, "nats.conf", text))).Broker
+	cfg.Host, cfg.Port, cfg.AuthTimeout = "127.0.0.1", broker.RandomPort, testTimeout
+	return cfg
+}
+
+func startBroker(t *testing.T, cfg broker.Config) *broker.Broker {
+	b := must(broker.Start(cfg))
+	t.Cleanup(func() {
+		if err := b.Shutdown(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
+	return b
+}
+
+// newOperatorFile returns a new operator, and a file for it with an empty directory of accounts.
+func newOperatorFile(t *testing.T) (s *jwtSetup, text string) {
+	s = &jwtSetup{t: t, operator: must(nkeys.CreateOperator()), system: must(nkeys.CreateAccount())}
+	return s, fmt.Sprintf("trusted_keys: %s\nsystem_account: %s\nresolver {type: full, dir: %q, allow_delete: true}\n",
+		must(s.operator.PublicKey()), must(s.system.PublicKey()), t.TempDir())
+}
+
+func TestReloadKeepsOperator(t *testing.T) {
+	_, text := newOperatorFile(t)
+	b := startBroker(t, configOf(t, text))
+	for _, next := range []string{"authorization {token: a}", "max_payload: 100"} {
+		err := b.Reload(configOf(t, next))
+		if err == nil || !strings.Contains(err.Error(), "operator cannot be removed") {
+			t.Errorf("%s: %v", next, err)
+		}
+	}
+	if nc, err := natsclient.Connect(b.URL()); err == nil {
+		nc.Close()
+		t.Error("a client without a login can connect")
+	}
+}
+
+// ownLogin is a Login that is not an operator.
+type ownLogin struct{}
+
+func (ownLogin) Login(context.Context, *broker.Credentials) (*broker.User, error) {
+	return nil, broker.ErrRevoked
+}
+
+// A program may remove its own Login. The broker warns if clients then need no login.
+func TestReloadWarnsOfOpenBroker(t *testing.T) {
+	for next, want := range map[string]bool{
+		"max_payload: 100": true,
+		"authorization {users: [{user: a}]}, no_auth_user: a": true,
+		"accounts {$SYS {users: [{user: a, password: b}]}}":   true,
+		"authorization {token: a}":                            false,
+	} {
+		log := must(os.Create(filepath.Join(t.TempDir(), "log")))
+		t.Cleanup(func() { log.Close() })
+		cfg := configOf(t, "")
+		cfg.Login, cfg.Logger = ownLogin{}, slog.New(slog.NewTextHandler(log, nil))
+		if err := startBroker(t, cfg).Reload(configOf(t, next)); err != nil {
+			t.Fatal(err)
+		}
+		text := string(must(os.ReadFile(log.Name())))
+		if strings.Contains(text, `WARN msg="the new configuration`) != want {
+			t.Errorf("%s: the log is %s", next, text)
+		}
+	}
+}
