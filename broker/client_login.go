@@ -167,19 +167,15 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		c.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
 		return false
 	default:
-		u := s.logins.users[old.name()]
-		if u == nil && old.name() != "" && s.logins.login == nil { // the user was removed
+		if s.logins.users[old.name()] == nil && old.name() != "" && s.logins.login == nil { // the user was removed
 			c.closeAfterOutput(closing.ClientClosed) // without an -ERR, as in nats-server
 			return false
 		}
-		// If the user has the same password or key as before, it need not be checked again.
-		sameProof := u != nil && old.user != nil && !creds.empty() && !s.logins.mapUsers && sameLogin(old.user, u)
-		if !sameProof || u.expired() {
-			var err error
-			if u, err = s.logins.authenticate(context.Background(), creds); err != nil {
-				c.closeWithErr(rejection(err))
-				return false
-			}
+		s.logins.keepPassword(old, creds)
+		u, err := s.logins.authenticate(context.Background(), creds)
+		if err != nil {
+			c.closeWithErr(rejection(err))
+			return false
 		}
 		id = s.identityFor(u, c.broker.accounts)
 	}
@@ -192,7 +188,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		return true // the client has just logged in
 	}
 	c.setExpiry(id)
-	if id.MaxSubscriptions < old.MaxSubscriptions && c.CountSubs() > id.MaxSubscriptions {
+	if id.MaxSubscriptions < old.MaxSubscriptions && (id.MaxSubscriptions == 0 || c.CountSubs() > id.MaxSubscriptions) {
 		c.closeWithErr(closing.TextMaxSubscriptions, closing.TooManySubs)
 		return false
 	}

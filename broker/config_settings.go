@@ -47,6 +47,7 @@ func newSettings(cfg Config, accounts *accounts, h *handshakes) *settings {
 		s.initialIdentity.mustLogIn = true
 		for _, u := range s.logins.users {
 			s.identities[u] = s.identityFor(u, accounts)
+			s.identities[u].inUsers = true
 		}
 	}
 	s.addLeafLogins(accounts)

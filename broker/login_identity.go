@@ -7,6 +7,7 @@ import "vigil/broker/internal/delivery"
 // gets another identity.
 type identity struct {
 	user    *User // nil without a login
+	inUsers bool  // user is in Config.Users
 	account *accountState
 	// Grant has the permissions, and the lowest of the limits for subscriptions: that of the broker, the account or the user.
 	delivery.Grant

@@ -243,11 +243,17 @@ func (c *Credentials) empty() bool {
 	return c.User == "" && c.Password == "" && c.Token == "" && c.NKey == "" && c.JWT == ""
 }
 
-// sameLogin reports whether a client stays logged in after a reload, without another
-// check of its password. before is its user in the old configuration, and after its user
-// in the new one. They may differ only in permissions and limits.
-func sameLogin(before, after *User) bool {
-	return before.Name == after.Name && before.Account == after.Account && reflect.DeepEqual(before.Proof, after.Proof)
+// keepPassword records that the password in c is correct, if the client has logged in with it as old, and the
+// user's hash is unchanged. So a reload does not repeat the slow comparison.
+func (l *logins) keepPassword(old *identity, c *Credentials) {
+	u := l.users[old.name()]
+	wasCompared := old.inUsers && !c.empty() // Config.Login and Config.NoAuthUser ignore the Proof
+	if u == nil || !wasCompared {
+		return
+	}
+	if _, hashes := u.Proof.(Hasher); hashes && reflect.DeepEqual(old.user.Proof, u.Proof) {
+		l.checked.remember(u, c, true, time.Now())
+	}
 }
 
 // connectionTypes are all types that nats-server has. This broker supports only some of

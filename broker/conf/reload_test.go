@@ -9,8 +9,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
@@ -81,6 +83,44 @@ func TestReloadWarnsOfOpenBroker(t *testing.T) {
 		text := string(must(os.ReadFile(log.Name())))
 		if strings.Contains(text, `WARN msg="the new configuration`) != want {
 			t.Errorf("%s: the log is %s", next, text)
+		}
+	}
+}
+
+// countedHash accepts every password, and counts the comparisons.
+type countedHash struct{ atomic.Int32 }
+
+func (*countedHash) Hashes() {}
+
+func (h *countedHash) Proves(*broker.Credentials) bool {
+	h.Add(1)
+	return true
+}
+
+// After a reload, a client stays only if it could log in. Its password is not compared again.
+func TestReloadRepeatsLogin(t *testing.T) {
+	hash := new(countedHash)
+	for name, next := range map[string]broker.User{
+		"unchanged":     {Proof: hash},
+		"password":      {Proof: broker.Password("other")},
+		"type":          {Proof: hash, ConnectionTypes: []string{broker.TypeLeafNode}},
+		"connections":   {Proof: hash, Limits: broker.Limits{MaxConnections: -1}},
+		"subscriptions": {Proof: hash, Limits: broker.Limits{MaxSubscriptions: -1}},
+	} {
+		cfg := configOf(t, "")
+		cfg.Users = []broker.User{{Name: name, Proof: hash}}
+		b := startBroker(t, cfg)
+		nc := must(natsclient.Connect(b.URL(), nats.UserInfo(name, "secret"), nats.NoReconnect()))
+		t.Cleanup(nc.Close)
+		next.Name = name
+		cfg.Users = []broker.User{next}
+		if err := b.Reload(cfg); err != nil {
+			t.Fatal(err)
+		}
+		err := nc.FlushTimeout(testTimeout)
+		comparisons := hash.Swap(0)
+		if (err == nil) != (name == "unchanged") || comparisons != 1 {
+			t.Errorf("%s: flush: %v; %d comparisons", name, err, comparisons)
 		}
 	}
 }
