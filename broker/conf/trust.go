@@ -157,7 +157,7 @@ func (r *reader) finishTrust() bool {
 	case c.SystemAccount != "" && hasSystem && !slices.Contains(t.systemAccounts, c.SystemAccount):
 		r.errorf(l.systemKey, "want the system account that the operator's JWT names, %s", strings.Join(t.systemAccounts, " "))
 	}
-	preloaded := &withPreloaded{resolver: t.accounts, jwts: t.preload}
+	preloaded := &withPreloaded{resolver: t.accounts, jwts: t.preload, compared: make(map[string]comparedJWT)}
 	var accounts login.Accounts = preloaded
 	if len(t.pinned) > 0 {
 		accounts = pinned{accounts, append(t.pinned, c.SystemAccount)}
@@ -175,23 +175,54 @@ func (r *reader) finishTrust() bool {
 	return true
 }
 
-// withPreloaded looks up accounts in resolver, which may have newer JWTs, and then in jwts.
+// withPreloaded looks up accounts in resolver and in jwts. If both have an account, the later JWT counts.
 type withPreloaded struct {
 	resolver login.Accounts
 
 	mu   sync.Mutex
 	jwts login.Memory // from resolver_preload, without the accounts that were deleted since
+	// compared has the last comparison for each account, so that a login need not decode both JWTs.
+	compared map[string]comparedJWT
+}
+
+// comparedJWT is a JWT that was compared with the preloaded one of its account.
+type comparedJWT struct {
+	text    string
+	isOlder bool
 }
 
 // Account returns an account's JWT.
 func (p *withPreloaded) Account(ctx context.Context, key string) (string, error) {
 	text, err := p.resolver.Account(ctx, key)
-	if !errors.Is(err, broker.ErrAccountExpired) { // otherwise, resolver does not have the account
+	isMissing := errors.Is(err, broker.ErrAccountExpired)
+	if !isMissing && !p.hasLater(key, text) {
 		return text, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.jwts.Account(ctx, key)
+}
+
+// hasLater reports whether an account has a preloaded JWT that was issued after the JWT text.
+func (p *withPreloaded) hasLater(key, text string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	preloaded, ok := p.jwts[key]
+	if !ok {
+		return false
+	}
+	if p.compared[key].text != text {
+		p.compared[key] = comparedJWT{text, issuedBefore(text, preloaded)}
+	}
+	return p.compared[key].isOlder
+}
+
+// issuedBefore reports whether the JWT a is from an earlier second than b. It returns false for a
+// damaged JWT, which may have had the later revocations.
+func issuedBefore(a, b string) bool {
+	first, errA := jwt.DecodeAccountClaims(a)
+	second, errB := jwt.DecodeAccountClaims(b)
+	return errA == nil && errB == nil && first.IssuedAt < second.IssuedAt
 }
 
 // updatable looks up accounts in Accounts, and stores changes in kept. The nsc tool sends these changes.
@@ -201,8 +232,16 @@ type updatable struct {
 	preloaded *withPreloaded
 }
 
-// Keep stores the JWT of an account.
-func (r updatable) Keep(key, text string) error { return r.kept.Keep(key, text) }
+// Keep stores the JWT of an account. It refuses a JWT that would have no effect.
+func (r updatable) Keep(key, text string) error {
+	if _, err := r.Account(context.Background(), key); errors.Is(err, errNotPinned) {
+		return fmt.Errorf("the account %w; add it there, and reload", err)
+	}
+	if r.preloaded.hasLater(key, text) {
+		return errors.New("resolver_preload has a later JWT of this account; sign the account again, and push the new JWT")
+	}
+	return r.kept.Keep(key, text)
+}
 
 // Forget removes an account. A preloaded account exists again when the file is read again.
 func (r updatable) Forget(key string) error {
