@@ -8,8 +8,8 @@ type Registrar interface {
 	// system account, and of accounts that import the subject from it, can send them. The broker calls Registers only for subjects that contain
 	// ".CLAIMS.". It must return quickly.
 	Registers(subject string) bool
-	// Register handles a message for the registrar. If changed is true, the broker authenticates all
-	// clients again, as after a Reload.
+	// Register handles a message for the registrar. If changed is true, the broker authenticates the
+	// clients of answer.Accounts again, as after a Reload.
 	Register(subject string, payload []byte) (answer Registered, changed bool)
 }
 
@@ -21,4 +21,7 @@ type Registered struct {
 	// Plain, if not nil, has complete answers, one message each. They are sent in place of Data and
 	// Error.
 	Plain [][]byte
+	// Accounts names the accounts that have changed. If it is empty, any account may have changed.
+	// An [AccountFinder] need not name the accounts that import from them.
+	Accounts []string
 }

@@ -17,8 +17,8 @@ type system struct {
 	accounts *accounts
 	clients  *clientSet
 	onReload func() error // Config.OnReload
-	// reauthorizeAll authenticates all clients again, after a Registrar has changed accounts.
-	reauthorizeAll func()
+	// accountsChanged applies the changes of a Registrar to clients and imports.
+	accountsChanged func(names []string)
 
 	events accountEvents // for the system account
 }

@@ -63,7 +63,7 @@ func (s *system) register(c *client, op *wire.Op) (answers [][]byte) {
 	c.RunBlocking(func() {
 		answer, changed := r.Register(subject, payload)
 		if changed {
-			s.reauthorizeAll()
+			s.accountsChanged(answer.Accounts)
 		}
 		answers = answer.Plain
 		if answers == nil {

@@ -169,11 +169,17 @@ func (o *Operator) Register(subject string, payload []byte) (answer broker.Regis
 	case "PACK":
 		return broker.Registered{Plain: pack(accounts)}, false
 	case "DELETE":
-		n, err := o.remove(accounts, string(payload))
-		return response("", fmt.Sprintf("deleted %d accounts", n), err), n > 0
+		removed, err := o.remove(accounts, string(payload))
+		answer = response("", fmt.Sprintf("deleted %d accounts", len(removed)), err)
+		answer.Accounts = removed
+		return answer, len(removed) > 0
 	default: // UPDATE
 		key, err := o.update(accounts, key, strings.TrimSpace(string(payload)))
-		return response(key, "jwt updated", err), err == nil
+		answer = response(key, "jwt updated", err)
+		if err == nil {
+			answer.Accounts = []string{key}
+		}
+		return answer, err == nil
 	}
 }
 
@@ -217,23 +223,23 @@ var (
 	errSystem     = errors.New("not allowed to delete system account")
 )
 
-// remove removes accounts, and returns how many were removed. text is a JWT with the list of their
+// remove removes accounts, and returns the removed ones. text is a JWT with the list of their
 // public keys. The JWT must be signed by a trusted operator, and must have the same operator as its
 // subject.
-func (o *Operator) remove(accounts Register, text string) (n int, err error) {
+func (o *Operator) remove(accounts Register, text string) (removed []string, err error) {
 	request, err := jwt.DecodeGeneric(text)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if request.Subject != request.Issuer || !slices.Contains(o.trusted, request.Issuer) {
-		return 0, errNotTrusted
+		return nil, errNotTrusted
 	}
 	list, ok := request.Data["accounts"].([]any)
 	if !ok {
-		return 0, errBadRequest
+		return nil, errBadRequest
 	}
 	if slices.Contains(list, any(o.System)) {
-		return 0, errSystem
+		return nil, errSystem
 	}
 	for _, entry := range list {
 		key, _ := entry.(string)
@@ -241,9 +247,9 @@ func (o *Operator) remove(accounts Register, text string) (n int, err error) {
 			err = errors.Join(err, failed)
 			continue
 		}
-		n++
+		removed = append(removed, key)
 	}
-	return n, err
+	return removed, err
 }
 
 // pack returns a message KEY|JWT for each account, and an empty message at the end.
