@@ -21,10 +21,11 @@ type pendingLogin struct {
 	// handled afterwards.
 	events uint32
 
-	// done is set after user and err are.
-	done atomic.Bool
-	user *User
-	err  error
+	// done is set after the following fields are.
+	done     atomic.Bool
+	settings *settings // when the check began
+	user     *User
+	err      error
 }
 
 // These mean that the login check has no result yet: authenticate returns errPending, and
@@ -56,10 +57,10 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (*User, error) {
 	if p := c.pending; p != nil {
 		c.pending = nil
-		if p.logins == l {
+		if p.logins == l && p.settings == c.broker.settings.Load() {
 			return p.user, p.err
 		}
-		// A reload has changed the logins since the check began: check again.
+		// A reload or a Registrar has changed the logins since the check began: check again.
 	}
 	b, p := c.broker, &pendingLogin{logins: l}
 	c.pending, c.mustLogIn = p, true
@@ -69,6 +70,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		}
 		// Owned by the client. Ends after the check, and Shutdown waits for it.
 		b.wg.Go(func() {
+			p.settings = b.settings.Load()
 			p.user, p.err = b.logins.check(l, creds, slot)
 			p.done.Store(true)
 			c.WakeUp()

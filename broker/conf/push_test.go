@@ -12,6 +12,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testsupport/testenv/natsclient"
 )
 
 // watchedOperator calls accepted at the end of each successful login.
@@ -75,5 +76,26 @@ func TestPushOfExporter(t *testing.T) {
 	}
 	if n := logins.Load(); n != 1 {
 		t.Errorf("the importer's client was checked %d times", n)
+	}
+}
+
+// A push also revokes a user whose login has read the old JWT of the account, and is not complete.
+func TestPushDuringLogin(t *testing.T) {
+	account := must(nkeys.CreateAccount())
+	checked, pushed := make(chan struct{}), make(chan struct{})
+	s := startWatched(t, account, func() {
+		close(checked)
+		<-pushed
+	})
+	s.push(account, func(*jwt.AccountClaims) {})
+	admin, user := s.connect(s.system), s.user(account)
+	go func() {
+		defer close(pushed)
+		<-checked
+		s.ask(admin, "$SYS.REQ.CLAIMS.UPDATE "+s.account(account, func(c *jwt.AccountClaims) { c.Revoke(jwt.All) }))
+	}()
+	if nc, err := natsclient.Connect(s.url, user); err == nil {
+		nc.Close()
+		t.Error("the revoked user is connected")
 	}
 }
