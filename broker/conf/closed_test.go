@@ -43,6 +43,10 @@ func TestEmptyKeyKeepsOtherLogins(t *testing.T) {
 
 func TestEmptyAllowLists(t *testing.T) {
 	wantEmptyKeys(t, map[string]string{
-		"resolver_pinned_accounts: []": "resolver_pinned_accounts",
+		"tls {pinned_certs: []}":                                   "tls.pinned_certs",
+		"websocket {allowed_origins: []}":                          "websocket.allowed_origins",
+		"accounts {A {exports: [{stream: a, accounts: []}]}}":      "exports.accounts",
+		"authorization {users: [{user: a, connection_types: []}]}": "users.connection_types",
+		"resolver_pinned_accounts: []":                             "resolver_pinned_accounts",
 	})
 }

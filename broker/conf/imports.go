@@ -35,7 +35,7 @@ func (r *reader) exports(i item, account string) {
 		r.readMap(i, keys{
 			{names: "stream", read: func(r *reader, i item) { e.subject, stream = r.text(i), i }},
 			{names: "service", read: func(r *reader, i item) { e.subject, e.service = r.text(i), true }},
-			{names: "accounts", read: func(r *reader, i item) { e.importers = r.texts(i) }},
+			{names: "accounts", read: func(r *reader, i item) { e.importers = r.allowList(i, "account") }},
 			{names: "response response_type", read: func(r *reader, i item) { response = i }},
 			{names: "threshold response_threshold response_max_time response_time", read: func(r *reader, i item) { e.replies.Timeout, threshold = r.duration(i), i }},
 			{names: "latency", read: func(r *reader, i item) { r.latency(i, &e) }},

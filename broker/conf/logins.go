@@ -120,7 +120,7 @@ func (r *reader) user(i item) *userEntry {
 
 // connectionTypes returns the types of connections that a user may use, in upper case.
 func (r *reader) connectionTypes(i item) []string {
-	types := r.texts(i)
+	types := r.allowList(i, "type")
 	for n, name := range types {
 		types[n] = strings.ToUpper(name)
 	}

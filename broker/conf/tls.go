@@ -63,7 +63,7 @@ func (r *reader) tlsConfig(in item) *broker.TLS {
 		{names: "verify", read: func(r *reader, i item) { verify(r, i) }},
 		{names: "verify_and_map", read: func(r *reader, i item) { t.MapUsers = verify(r, i) }},
 		{names: "verify_cert_and_check_known_urls", fatal: true, unsupported: "it is for clusters and gateways"},
-		{names: "pinned_certs", read: func(r *reader, i item) { t.PinnedCerts = r.texts(i) }},
+		{names: "pinned_certs", read: func(r *reader, i item) { t.PinnedCerts = r.allowList(i, "certificate") }},
 		{names: "timeout", read: func(r *reader, i item) { t.Timeout = r.duration(i) }},
 		{names: "handshake_first first immediate", read: func(r *reader, i item) { t.HandshakeFirst, t.InfoAfter = r.handshakeFirst(i) }},
 		{names: "connection_rate_limit", read: func(r *reader, i item) { t.MaxRate = r.limit(i) }},

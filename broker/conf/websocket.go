@@ -31,7 +31,7 @@ func (r *reader) websocket(i item) {
 		{names: "no_tls", read: func(r *reader, i item) { ws.plain = r.boolean(i) }},
 		{names: "tls", read: func(r *reader, i item) { ws.tls = r.tlsConfig(i) }},
 		{names: "same_origin", read: func(r *reader, i item) { ws.cfg.SameOrigin = r.boolean(i) }},
-		{names: "allowed_origins allowed_origin allow_origins allow_origin origins origin", read: func(r *reader, i item) { ws.cfg.AllowedOrigins = r.texts(i) }},
+		{names: "allowed_origins allowed_origin allow_origins allow_origin origins origin", read: func(r *reader, i item) { ws.cfg.AllowedOrigins = r.allowList(i, "origin") }},
 		{names: "compression compress", read: func(r *reader, i item) { ws.cfg.Compression = r.boolean(i) }},
 		{names: "handshake_timeout", read: func(r *reader, i item) { ws.cfg.HandshakeTimeout = r.durationOrNone(i) }},
 		{names: "user_cookie", read: text(&ws.cfg.UserCookie)},
