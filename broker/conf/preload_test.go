@@ -3,7 +3,6 @@ package conf
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
@@ -12,11 +11,12 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // Of a preloaded and a stored JWT, the later one counts. A push without an effect is refused.
 func TestLaterJWTCounts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		text, pair := testenv.MustGet[string](t), testenv.MustGet[nkeys.KeyPair](t)
 		operator, key := pair(nkeys.CreateOperator()), text(pair(nkeys.CreateAccount()).PublicKey())
 		issue := func(key, name string) string {
