@@ -2,13 +2,17 @@ package proxy
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/lines"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func TestDeafWindowWaitsForLateSubscriptions(t *testing.T) {
@@ -119,4 +123,24 @@ func TestLossCountsUnconfirmedMessages(t *testing.T) {
 	if e := p.events.Next(t, connection.EventLost); e.Unconfirmed.Messages != 2 {
 		t.Error(e)
 	}
+}
+
+// In a cluster, the recheck runs during the search. After it, the old server would have less time, and delay the client.
+func TestRecheckBeginsAtTheLoss(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		atLoss := make(chan []lines.Action, 1)
+		onStep := func(e lines.Event, actions []lines.Action) {
+			if e.Kind == lines.Stale {
+				atLoss <- actions
+			}
+		}
+		n := memnet.New()
+		s := startFakeOn(t, n, clusterInfo("a"), nil)
+		p := start(t, Config{Servers: s.url, Heartbeat: short, network: n, onStep: onStep})
+		s.login(t, p)
+		actions := testenv.Await(t, "the loss", atLoss)
+		if !slices.ContainsFunc(actions, func(a lines.Action) bool { return a.Kind == lines.Recheck }) {
+			t.Errorf("no Recheck among %d actions", len(actions))
+		}
+	})
 }
