@@ -1,18 +1,51 @@
 package proxy
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/pki"
 )
+
+// gatedNetwork delays the dials to one server until open is closed.
+type gatedNetwork struct {
+	tcpNetwork
+	url  string
+	open chan struct{}
+}
+
+func (n *gatedNetwork) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if "nats://"+address == n.url {
+		select {
+		case <-n.open:
+		case <-ctx.Done():
+		}
+	}
+	return n.tcpNetwork.DialContext(ctx, network, address)
+}
+
+// hideUntilPause makes other unreachable until the proxy has evidence of a pause. Without TCP_INFO, that evidence is a
+// dial. On a busy machine, it can return after lines.RecheckWait, and the proxy would take the pause for a crash.
+func hideUntilPause(cfg *Config, other *fakeServer) {
+	n := &gatedNetwork{url: other.url, open: make(chan struct{})}
+	open := sync.OnceFunc(func() { close(n.open) })
+	cfg.network = n
+	cfg.onStep = func(e lines.Event, _ []lines.Action) {
+		if e.Facts.TCP.Known || !e.Facts.AcceptedAt.IsZero() {
+			open()
+		}
+	}
+}
 
 func TestPausedServerThatWasLeftGetsAllMessages(t *testing.T) {
 	t.Parallel()
@@ -33,6 +66,7 @@ func TestPausedServerThatWasLeftGetsAllMessages(t *testing.T) {
 			}
 			a, b := startServer("a"), startServer("b")
 			cfg := Config{Servers: a.url, Heartbeat: heartbeat.Within(time.Second), PausedWait: -1}
+			hideUntilPause(&cfg, b)
 			if c.hasTLS {
 				cfg.TLS = ca.Client()
 			}
