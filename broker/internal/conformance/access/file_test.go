@@ -30,11 +30,17 @@ import (
 // A setup has the configuration files and the credentials for a plan. Both servers get the same one.
 type setup struct {
 	plan
-	before, after string // the text of the file
-	withoutExpiry string // the text that precedes before, if ByReload is set
+	before, after version
+	withoutExpiry version // precedes before, if ByReload is set
 	expires       time.Time
 	logins        map[string]nats.Option // by user
 	wrongLogins   map[string]nats.Option // by mistake
+}
+
+// A version is the part of the file that a reload changes.
+type version struct {
+	text string
+	jwts []string // of the accounts in text
 }
 
 // lifetime is the time in which clients can connect before a JWT expires. If a busy machine needs longer, they are
@@ -66,7 +72,7 @@ func (s *setup) useNKeys(t *testing.T) {
 		"the NKey as user name":    nats.UserInfo(keys["owner"].public, ""),
 	}
 	entries := func(name string, u userRules) string { return userEntry("nkey", keys[name].public, u) }
-	s.before, s.after = accountsBlock(s.Before, entries), accountsBlock(s.After, entries)
+	s.before.text, s.after.text = accountsBlock(s.Before, entries), accountsBlock(s.After, entries)
 }
 
 func (s *setup) useCertificates(t *testing.T) {
@@ -96,7 +102,7 @@ func (s *setup) useCertificates(t *testing.T) {
 	testenv.Must(t, os.WriteFile(caFile, trusted, 0o600))
 	certFile, keyFile := ca.Write(ca.Issue("127.0.0.1"))
 	block := fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, verify_and_map: true, timeout: 120 }\n", certFile, keyFile, caFile)
-	s.before, s.after = block+accountsBlock(s.Before, certificateEntries), block+accountsBlock(s.After, certificateEntries)
+	s.before.text, s.after.text = block+accountsBlock(s.Before, certificateEntries), block+accountsBlock(s.After, certificateEntries)
 }
 
 // of returns the value of this field in the certificate of a user.

@@ -26,14 +26,15 @@ func newKey(t *testing.T, kind nkeys.PrefixByte) key {
 
 // An issuer signs the JWTs of a setup.
 type issuer struct {
-	t    *testing.T
-	keys map[string]key
+	t           *testing.T
+	keys        map[string]key
+	operatorJWT string
 }
 
 // useOperator takes the permissions only from s.Before, because a reload cannot change a user's JWT. The reload
 // renews an expired account and expired activations.
 func (s *setup) useOperator(t *testing.T) {
-	i := issuer{t, map[string]key{"operator": newKey(t, nkeys.PrefixByteOperator)}}
+	i := issuer{t: t, keys: map[string]key{"operator": newKey(t, nkeys.PrefixByteOperator)}}
 	for _, name := range []string{shop, guest, "system", "signing key", "stranger"} {
 		i.keys[name] = newKey(t, nkeys.PrefixByteAccount)
 	}
@@ -55,12 +56,12 @@ func (s *setup) useOperator(t *testing.T) {
 		"another user's signature": jwtLogin(i.sign(owner, shop), i.keys["ann"]),
 		"another account's JWT":    jwtLogin(i.sign(owner, guest), i.keys["owner"]),
 	}
-	operator := i.sign(jwt.NewOperatorClaims(i.keys["operator"].public), "operator")
-	head := fmt.Sprintf("operator: %q\nsystem_account: %q\nresolver: MEMORY\n", operator, i.keys["system"].public)
-	s.before, s.after = head+i.preload(s.Before, expiries), head+i.preload(s.After, nil)
-	if s.ByReload {
-		s.withoutExpiry = head + i.preload(s.Before, nil)
-	}
+	admin := newKey(t, nkeys.PrefixByteUser)
+	s.logins["admin"] = jwtLogin(i.sign(jwt.NewUserClaims(admin.public), "system"), admin)
+	i.operatorJWT = i.sign(jwt.NewOperatorClaims(i.keys["operator"].public), "operator")
+	s.withoutExpiry = i.version(s.Before, nil) // in this order, because a push must not be older than the stored JWT
+	s.before = i.version(s.Before, expiries)
+	s.after = i.version(s.After, nil)
 }
 
 func jwtLogin(token string, k key) nats.Option {
@@ -71,10 +72,11 @@ func (i issuer) sign(claims jwt.Claims, signer string) string {
 	return testenv.MustGet[string](i.t)(claims.Encode(i.keys[signer]))
 }
 
-// preload returns the block resolver_preload. expiries are Unix times.
-func (i issuer) preload(r rules, expiries map[expiring]int64) string {
+// version signs the accounts. expiries are Unix times.
+func (i issuer) version(r rules, expiries map[expiring]int64) version {
 	accounts := make(map[string]*jwt.AccountClaims)
-	for _, name := range []string{shop, guest, "system"} {
+	names := []string{shop, guest, "system"}
+	for _, name := range names {
 		accounts[name] = jwt.NewAccountClaims(i.keys[name].public)
 	}
 	accounts[shop].Limits.JetStreamLimits = jwt.JetStreamLimits{MemoryStorage: jwt.NoLimit, Streams: jwt.NoLimit, Consumer: jwt.NoLimit}
@@ -103,11 +105,15 @@ func (i issuer) preload(r rules, expiries map[expiring]int64) string {
 		accounts[shop].Exports.Add(&jwt.Export{Type: jwt.Service, Subject: jwt.Subject(service), ResponseType: jwt.ResponseTypeStream})
 		accounts[guest].Imports.Add(&jwt.Import{Type: jwt.Service, Subject: jwt.Subject(service), Account: i.keys[shop].public})
 	}
-	block := "resolver_preload {\n"
-	for _, account := range accounts {
-		block += fmt.Sprintf("%s: %q\n", account.Subject, i.sign(account, "operator"))
+	var v version
+	var preload string
+	for _, name := range names {
+		token := i.sign(accounts[name], "operator")
+		v.jwts = append(v.jwts, token)
+		preload += fmt.Sprintf("%s: %q\n", accounts[name].Subject, token)
 	}
-	return block + "}\n"
+	v.text = fmt.Sprintf("operator: %q\nsystem_account: %q\nresolver_preload {\n%s}\n", i.operatorJWT, i.keys["system"].public, preload)
+	return v
 }
 
 // activation returns the token with which GUEST imports an export, or "".

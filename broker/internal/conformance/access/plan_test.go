@@ -15,6 +15,7 @@ type plan struct {
 	Domain        string
 	Expiring      expiring
 	ByReload      bool  // an additional reload sets the expiry; a user's expiry must outlast it
+	Push          bool  // a push of the accounts' JWTs replaces each reload
 	Before, After rules // of the reload
 }
 
@@ -105,7 +106,9 @@ func newPlan(seed uint64) plan {
 	r := rand.New(rand.NewPCG(seed, 0))
 	p.Domain = oneOf(r, "", "hub", "hub")
 	p.Before, p.After = randomRules(r), randomRules(r)
-	p.ByReload = p.Expiring != nothingExpires && r.IntN(2) == 0
+	// Not for an account: on a busy machine, its JWT could expire first, and the push would be refused.
+	p.ByReload = (p.Expiring == userExpires || p.Expiring == activationsExpire) && r.IntN(2) == 0
+	p.Push = p.Login == byJWT && r.IntN(2) == 0
 	if p.Expiring == activationsExpire {
 		p.Before.Events, p.Before.Help = activated, bySigningKey
 	}

@@ -3,10 +3,7 @@
 package access
 
 import (
-	"cmp"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -52,22 +49,14 @@ func (s *session) startLoggers() {
 
 // observe starts a server, and tries all actions before and after a reload.
 func observe(t *testing.T, s *setup, kind serverKind) outcomes {
-	dir := t.TempDir()
-	path, address := filepath.Join(dir, "nats.conf"), fmt.Sprint("127.0.0.1:", testenv.Port(t))
-	head := fmt.Sprintf("listen: %q\nping_interval: \"2m\"\nauthorization { timeout: 120 }\n"+
-		"jetstream { store_dir: %q, max_mem: 64MB, max_file: 64MB, domain: %q }\n", address, dir, s.Domain)
-	write := func(text string) { testenv.Must(t, os.WriteFile(path, []byte(head+text), 0o600)) }
-	write(cmp.Or(s.withoutExpiry, s.before))
-	reload := kind.start(t, path)
-
-	sc := &scenario{setup: s, t: t, url: "nats://" + address, outcomes: make(outcomes), phase: "before the reload"}
+	url, apply := kind.run(t, s)
+	sc := &scenario{setup: s, t: t, url: url, outcomes: make(outcomes), phase: "before the reload"}
 	sc.owner = sc.connect("owner")
 	sc.help = sc.owner.subscribe("help")
 	sc.streams = newStreams(t, sc.owner, s.Domain, sc.record)
 	sessions := sc.openSessions("old")
 	if s.ByReload {
-		write(s.before)
-		testenv.Must(t, reload())
+		testenv.Must(t, apply(s.before))
 	}
 	if s.Expiring != nothingExpires {
 		sc.awaitExpiry(sessions)
@@ -76,8 +65,7 @@ func observe(t *testing.T, s *setup, kind serverKind) outcomes {
 	sc.tryAll(sessions)
 
 	sc.phase = "after the reload"
-	write(s.after)
-	sc.streams.consumeDuring(reload)
+	sc.streams.consumeDuring(func() error { return apply(s.after) })
 	if kind.mustResubscribe && s.Expiring == activationsExpire {
 		for _, old := range sessions {
 			old.startLoggers()

@@ -3,7 +3,11 @@
 package access
 
 import (
+	"bytes"
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -26,6 +30,50 @@ var (
 	vigilBroker = serverKind{start: startBroker}
 	natsServer  = serverKind{start: startNATSServer, mustResubscribe: true}
 )
+
+// run starts a server with the first version of a setup. apply changes to another one, by a reload or a push.
+func (k serverKind) run(t *testing.T, s *setup) (url string, apply func(version) error) {
+	dir := t.TempDir()
+	path, address := filepath.Join(dir, "nats.conf"), fmt.Sprint("127.0.0.1:", testenv.Port(t))
+	head := fmt.Sprintf("listen: %q\nping_interval: \"2m\"\nauthorization { timeout: 120 }\n"+
+		"jetstream { store_dir: %q, max_mem: 64MB, max_file: 64MB, domain: %q }\n", address, dir, s.Domain)
+	switch {
+	case s.Push:
+		head += fmt.Sprintf("resolver { type: full, dir: %q }\n", t.TempDir())
+	case s.Login == byJWT:
+		head += "resolver: MEMORY\n"
+	}
+	write := func(v version) error { return os.WriteFile(path, []byte(head+v.text), 0o600) }
+	first := s.before
+	if s.ByReload {
+		first = s.withoutExpiry
+	}
+	testenv.Must(t, write(first))
+	reload := k.start(t, path)
+	url = "nats://" + address
+	if s.Push {
+		return url, connect(t, url, s.logins["admin"]).push
+	}
+	return url, func(v version) error {
+		if err := write(v); err != nil {
+			return err
+		}
+		return reload()
+	}
+}
+
+func (c *client) push(v version) error {
+	for _, token := range v.jwts {
+		reply, err := c.Request("$SYS.REQ.CLAIMS.UPDATE", []byte(token), testenv.Patience)
+		if err != nil {
+			return err
+		}
+		if bytes.Contains(reply.Data, []byte(`"error"`)) {
+			return fmt.Errorf("push: %s", reply.Data)
+		}
+	}
+	return nil
+}
 
 func startNATSServer(t *testing.T, path string) (reload func() error) {
 	options, err := server.ProcessConfigFile(path)
