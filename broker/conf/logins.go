@@ -321,7 +321,7 @@ func (r *reader) addAnonymousUser() {
 		system = broker.DefaultSystemAccount
 	}
 	onlySystemAccount := len(l.accounts) == 1 && l.accounts[system].node != nil && !l.noSystem
-	hasOtherLogins := c.NoAuthUser != "" || l.authorizationKey.node != nil
+	hasOtherLogins := c.NoAuthUser != "" || l.authorizationKey.node != nil || r.trust.operatorKey.node != nil
 	if !onlySystemAccount || len(c.Users) == 0 || hasOtherLogins {
 		return
 	}

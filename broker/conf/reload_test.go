@@ -12,10 +12,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
+	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv/natsclient"
 )
 
@@ -122,5 +124,36 @@ func TestReloadRepeatsLogin(t *testing.T) {
 		if (err == nil) != (name == "unchanged") || comparisons != 1 {
 			t.Errorf("%s: flush: %v; %d comparisons", name, err, comparisons)
 		}
+	}
+}
+
+// An account that is no longer pinned loses its imports, as after a restart.
+func TestReloadUnpinsAccount(t *testing.T) {
+	exporter, importer := must(nkeys.CreateAccount()), must(nkeys.CreateAccount())
+	s, text := newOperatorFile(t)
+	cfg := configOf(t, text)
+	cfg.Participants = []broker.Participant{jetstream.NewFor(jetstream.Config{}, nil)}
+	b := startBroker(t, cfg)
+	s.url = b.URL()
+	s.push(exporter, func(c *jwt.AccountClaims) { c.Exports.Add(&jwt.Export{Subject: "news", Type: jwt.Stream}) })
+	s.push(importer, func(c *jwt.AccountClaims) {
+		c.Imports.Add(&jwt.Import{Account: must(exporter.PublicKey()), Subject: "news", Type: jwt.Stream})
+		c.Limits.MemoryStorage = -1
+	})
+	stream := &nats.StreamConfig{Name: "news", Storage: nats.MemoryStorage}
+	must(must(s.connect(importer).JetStream(nats.MaxWait(testTimeout))).AddStream(stream))
+
+	must(0, b.Reload(configOf(t, text+"resolver_pinned_accounts: "+must(exporter.PublicKey()))))
+	_, err := s.connect(exporter).Request("news", nil, testTimeout)
+	if err != nats.ErrNoResponders {
+		t.Errorf("the importer's stream still gets messages: %v", err)
+	}
+}
+
+// Users of only the system account leave the broker open, but not with an empty list of operators.
+func TestEmptyOperatorsAllowNoAnonymousUser(t *testing.T) {
+	cfg := configOf(t, "trusted_keys: []\naccounts {$SYS {users: [{user: a, password: b}]}}")
+	if cfg.NoAuthUser != "" {
+		t.Error("a client without a login can connect")
 	}
 }

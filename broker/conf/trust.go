@@ -235,7 +235,7 @@ type updatable struct {
 // Keep stores the JWT of an account. It refuses a JWT that would have no effect.
 func (r updatable) Keep(key, text string) error {
 	if _, err := r.Account(context.Background(), key); errors.Is(err, errNotPinned) {
-		return fmt.Errorf("the account %w; add it there, and reload", err)
+		return fmt.Errorf("the account %w; add it there, and reload", errNotPinned)
 	}
 	if r.preloaded.hasLater(key, text) {
 		return errors.New("resolver_preload has a later JWT of this account; sign the account again, and push the new JWT")
@@ -264,7 +264,8 @@ func (r updatable) Keys() ([]string, error) {
 	return slices.Compact(keys), err
 }
 
-// pinned allows only the accounts in keys.
+// pinned allows only the accounts in keys. For the broker, the others do not exist, so a reload ends their
+// imports and stops their streams.
 type pinned struct {
 	login.Accounts
 	keys []string
@@ -275,7 +276,7 @@ var errNotPinned = errors.New("is not in resolver_pinned_accounts")
 // Account returns an account's JWT.
 func (p pinned) Account(ctx context.Context, key string) (string, error) {
 	if !slices.Contains(p.keys, key) {
-		return "", fmt.Errorf("%w", errNotPinned)
+		return "", fmt.Errorf("%w, and counts as %w", errNotPinned, broker.ErrAccountExpired)
 	}
 	return p.Accounts.Account(ctx, key)
 }
