@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -170,5 +171,65 @@ func TestTrackedReplyCrossesALeafConnection(t *testing.T) {
 		if err != nil {
 			t.Errorf("with %s: %v", keys, err)
 		}
+	}
+}
+
+// A message that is hidden from the only subscriber waits for its ack, like a message that was delivered.
+func TestHiddenMessageIsNotRepeatedAtOnce(t *testing.T) {
+	for _, reader := range []string{"plain", "queue", "leaf"} {
+		t.Run(reader, func(t *testing.T) {
+			b := startWithLimitedUser(t, `subscribe: {deny: "payroll"}`, "")
+			admin, limited := connectAs(t, b, "admin"), connectAs(t, b, "limited")
+			js := addStream(t, admin, nats.StreamConfig{Name: "S", Subjects: []string{"payroll"}})
+			_, err := js.Publish("payroll", nil)
+			testenv.Must(t, err)
+			_, err = js.AddConsumer("S", &nats.ConsumerConfig{Durable: "c", AckPolicy: nats.AckExplicitPolicy, AckWait: time.Hour})
+			testenv.Must(t, err)
+			switch reader {
+			case "plain":
+				subscribeNow(t, limited, "*", "")
+			case "queue":
+				subscribeNow(t, limited, "*", "q")
+			case "leaf":
+				leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"limited","pass":"secret"`)
+				leaf.write("LS+ *\r\nPING\r\n")
+				leaf.linesUntil(t, "PONG\n")
+			}
+
+			testenv.Must(t, admin.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.c", "inbox", []byte("1000000")))
+			var info *nats.ConsumerInfo
+			for range 20 { // each request lets the consumer run
+				info, err = js.ConsumerInfo("S", "c")
+				testenv.Must(t, err)
+			}
+			if info.Delivered.Consumer != 1 || info.NumAckPending != 1 || info.NumWaiting != 1 {
+				t.Errorf("%d deliveries, %d unacked, %d pull requests; want one of each", info.Delivered.Consumer, info.NumAckPending, info.NumWaiting)
+			}
+		})
+	}
+}
+
+// A subscriber that is denied the inbox does not keep the pull request of a reader that has left.
+func TestDeniedSubscriberIsNoReader(t *testing.T) {
+	b := startWithLimitedUser(t, `subscribe: {deny: "inbox"}`, "")
+	admin := connectAs(t, b, "admin")
+	js := addStream(t, admin, nats.StreamConfig{Name: "S"})
+	_, err := js.Publish("S", nil)
+	testenv.Must(t, err)
+	_, err = js.AddConsumer("S", &nats.ConsumerConfig{Durable: "c", AckPolicy: nats.AckExplicitPolicy})
+	testenv.Must(t, err)
+	subscribeNow(t, connectAs(t, b, "limited"), "*", "")
+	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"limited","pass":"secret"`)
+	leaf.write("LS+ *\r\nPING\r\n")
+	leaf.linesUntil(t, "PONG\n")
+
+	testenv.Must(t, admin.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.c", "inbox", []byte("1000000")))
+	var info *nats.ConsumerInfo
+	for range 20 { // each request lets the consumer run
+		info, err = js.ConsumerInfo("S", "c")
+		testenv.Must(t, err)
+	}
+	if info.Delivered.Consumer != 0 {
+		t.Errorf("%d deliveries without a reader", info.Delivered.Consumer)
 	}
 }
