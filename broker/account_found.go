@@ -12,8 +12,8 @@ import (
 // AccountFinder is a [Login] that also defines accounts, for example by their JWTs. The broker loads an
 // account when a user of it logs in, when another account imports from it, when its [LeafRemote]
 // connects, and at the start if it has stored streams. From then on, its rules and streams work even
-// while it has no clients. The broker loads all these accounts again after [Broker.Reload], and when
-// a [Registrar] has changed accounts.
+// while it has no clients. The broker loads all these accounts again after [Broker.Reload]. After a
+// change by a [Registrar], it loads the changed accounts and their importers.
 type AccountFinder interface {
 	Login
 	// FindAccount returns an account. If the account no longer exists, the error must wrap
@@ -98,6 +98,23 @@ func (a *accounts) loadAgain() {
 	names := slices.Sorted(maps.Keys(found.byName))
 	found.loading.Unlock()
 	a.load(names...)
+}
+
+// affectedBy returns the loaded accounts that have changed, or that import from a changed one. A refused
+// import counts, too, because the exporter may have allowed it.
+func (a *accounts) affectedBy(changed func(account string) bool) (names []string) {
+	a.found.loading.Lock()
+	defer a.found.loading.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	fromChanged := func(i Import) bool { return changed(i.Account) }
+	for name := range a.found.byName {
+		if changed(name) || slices.ContainsFunc(a.rules[name].Imports, fromChanged) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // loadStored loads the accounts that have stored streams.

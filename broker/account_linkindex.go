@@ -46,7 +46,9 @@ func (x *linkIndex) find(meaning, alias []byte) []accountLink {
 		return links
 	}
 	for _, named := range x.match(alias) {
-		if named.pattern == "$JS.>" || subject.Match(named.pattern, meaning) { // it does not name the domain
+		// $JS.> matches the alias of a put to a bucket, but must not give access to $KV.>.
+		namesDomain := named.pattern != "$JS.>" && !subject.Match(named.pattern, meaning)
+		if !namesDomain {
 			continue
 		}
 		links = slices.DeleteFunc(links, func(l accountLink) bool {
