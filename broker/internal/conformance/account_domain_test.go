@@ -79,8 +79,8 @@ func TestPermissionsWithTheDomain(t *testing.T) {
 	}
 }
 
-func TestLeafNodeIsDeniedTheMeaning(t *testing.T) {
-	b := startWithLimitedUser(t, `publish: {deny: "$JS.API.STREAM.DELETE.>"}`, "")
+func TestRulesOfALeafNodeNameTheDomain(t *testing.T) {
+	b := startWithLimitedUser(t, `publish: {deny: ["$JS.API.>", "$JS.here.API.STREAM.DELETE.>"]}`, "")
 	js := addStream(t, connectAs(t, b, "admin"), nats.StreamConfig{Name: "KEPT"})
 	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"limited","pass":"secret"`)
 	leaf.write("LS+ inbox\r\nLMSG $JS.here.API.STREAM.DELETE.KEPT other 0\r\n\r\nLMSG $JS.here.API.INFO inbox 0\r\n\r\n")

@@ -27,12 +27,7 @@ func (s *Subjects) With(deny []string, exempt ...string) Subjects {
 // Allows reports whether a published subject may cross.
 func (s *Subjects) Allows(published []byte) bool {
 	matches := func(pattern string) bool { return subject.Match(pattern, published) }
-	return (s.Allow == nil || slices.ContainsFunc(s.Allow, matches)) && !s.Denies(published)
-}
-
-// Denies reports whether a deny rule matches a published subject.
-func (s *Subjects) Denies(published []byte) bool {
-	return slices.ContainsFunc(s.Deny, func(pattern string) bool { return subject.Match(pattern, published) })
+	return (s.Allow == nil || slices.ContainsFunc(s.Allow, matches)) && !slices.ContainsFunc(s.Deny, matches)
 }
 
 // AllowsSome reports whether some of the subjects that match a pattern may cross.
