@@ -66,7 +66,7 @@ func observe(t *testing.T, s *setup, kind serverKind) outcomes {
 
 	sc.phase = "after the reload"
 	sc.streams.consumeDuring(func() error { return apply(s.after) })
-	if kind.mustResubscribe && s.Expiring == activationsExpire {
+	if kind.mustResubscribe && s.Login == byJWT {
 		for _, old := range sessions {
 			old.startLoggers()
 		}

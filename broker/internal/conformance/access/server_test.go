@@ -22,7 +22,8 @@ import (
 type serverKind struct {
 	// start runs a server with a configuration file until the test ends. reload applies that file again.
 	start func(t *testing.T, path string) (reload func() error)
-	// mustResubscribe is set if a renewed activation has no effect on existing subscriptions.
+	// mustResubscribe is set if existing subscriptions do not recover when an invalid import becomes valid. An import
+	// is invalid after its activation has expired, or if the exporter needs a token before the importer has one.
 	mustResubscribe bool
 }
 
