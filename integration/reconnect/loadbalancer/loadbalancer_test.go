@@ -1,7 +1,7 @@
 //go:build slow
 
 // Package loadbalancer_test tests subscribers behind a real HAProxy, while one of three nats-servers fails.
-// This command also checks the times, and prints the table of docs/dev/FAILOVER.md:
+// This command also checks the times, and prints the table of docs/dev/LAB.md:
 //
 //	VIGIL_TEST=long go test -tags slow -v ./integration/reconnect/loadbalancer
 package loadbalancer_test
