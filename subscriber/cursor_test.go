@@ -141,7 +141,7 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 				taken++
 			}
 		}
-		counted := int64(c.account.loss.dropped)
+		counted := int64(c.ledger.loss.dropped)
 		if !uncounted && int64(taken)+counted != int64(next) {
 			t.Fatalf("seed %d: took %d and missed %d of %d", seed, taken, counted, next)
 		}
@@ -160,7 +160,7 @@ func TestCursorDetectsMissingMessages(t *testing.T) {
 	}
 	take(1)
 	take(2)
-	if !c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 2, StreamSeq: 9}, time.Time{}, time.Time{}) || c.account.position != 9 {
+	if !c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 2, StreamSeq: 9}, time.Time{}, time.Time{}) || c.ledger.position != 9 {
 		t.Errorf("all has come, and it looked up to 9: %+v", c)
 	}
 	if c.handleStatus(&jsapi.Status{Kind: jsapi.Idle, ConsumerSeq: 3, StreamSeq: 10}, time.Time{}, time.Time{}) {
@@ -200,8 +200,8 @@ func TestCursorWhenCreatedChanges(t *testing.T) {
 		if tc.stored > 0 && deliver(&c, tc.stored) == outOfSync {
 			config = c.consumerConfig(tc.now, time.Time{})
 		}
-		if (c.account.loss.err != nil) != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
-			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, (c.account.loss.err != nil), config)
+		if (c.ledger.loss.err != nil) != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
+			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, (c.ledger.loss.err != nil), config)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func TestCursorProvesNothingAfterAReusedSequence(t *testing.T) {
 			stream.State = jsapi.StreamState{FirstSeq: 1, LastSeq: 6, Messages: 6}
 			consumer.NumPending = 1
 		}
-		c := cursor{identity: streamIdentity{created: stream.Created}, lastSeq: 5, account: account{position: 5}}
+		c := cursor{identity: streamIdentity{created: stream.Created}, lastSeq: 5, ledger: ledger{position: 5}}
 		c.handleLoss(time.Time{})
 		c.consumerConfig(stream, time.Time{})
 		c.consumerStarted(consumer, time.Time{})

@@ -17,7 +17,7 @@ const (
 	upToDate      catchUpPhase = iota
 	awaitsEnd                  // the end of the backlog is unknown
 	awaitsBacklog              // its messages arrive
-	awaitsProof                // the account has gaps, which the stream's state must settle
+	awaitsProof                // the ledger has gaps, which the stream's state must settle
 )
 
 // catchUpReason shows whether the end of the backlog is reported.

@@ -95,7 +95,7 @@ func TestCatchUpEvents(t *testing.T) {
 		{"nothing", false, "", "", "0 messages" + proved},
 		{"late", false, "aaa", "", "3 messages" + proved},
 		{"other subjects", false, "babab", "", "2 messages" + proved},
-		{"purged", false, "aaaa", "STREAM.PURGE.S", "2 messages received late; the stream had removed 2 messages"},
+		{"purged", false, "aaaa", "STREAM.PURGE.S", "2 messages received late; the stream had removed up to 2 messages"},
 		{"a hole", false, "aaaa", "STREAM.MSG.DELETE.S", "3 messages received late; it is unknown whether the stream had removed others"},
 		{"no end", false, "aaa", "STREAM.MSG.DELETE.S", "2 messages received late; it is unknown whether the stream had removed others"},
 		{"kept, nothing", true, "", "", "0 messages" + proved},

@@ -8,7 +8,7 @@ import (
 	"vigil/internal/jsapi"
 )
 
-// This file has the cursor's side of the account: what it knows about each gap when it passes it,
+// This file has the cursor's side of the ledger: what it knows about each gap when it passes it,
 // and when it needs the state of the stream.
 
 // checkInterval is the least time from one request for that state to the next. Only a catch-up makes
@@ -31,7 +31,7 @@ func (c *coverage) needsEvidence(seq uint64) bool { return !c.isWhole || seq < c
 // setWhole applies the stream's present subjects. An operator may add one at any time.
 func (c *cursor) setWhole(isWhole bool, now time.Time) {
 	if c.isWhole && !isWhole {
-		c.account.allowOtherSubjects()
+		c.ledger.allowOtherSubjects()
 		c.readiness.interrupt(now) // the delays were not recorded
 	}
 	c.isWhole = isWhole
@@ -42,23 +42,24 @@ func (c *cursor) setWhole(isWhole bool, now time.Time) {
 func (c *cursor) passTo(to, unseen uint64, now time.Time) {
 	if unseen > 0 {
 		c.dropAnnouncements() // those deliveries had announced messages
+		c.recordMissing(to)
 	}
-	if c.account.position < c.historyEnd && c.historyEnd < to {
-		c.account.pass(c.historyEnd, c.kindOfGap(c.historyEnd, unseen, now))
+	if c.ledger.position < c.historyEnd && c.historyEnd < to {
+		c.ledger.pass(c.historyEnd, c.kindOfGap(c.historyEnd, unseen, now))
 	}
-	if c.account.position < to {
-		c.account.pass(to, c.kindOfGap(to, unseen, now))
+	if c.ledger.position < to {
+		c.ledger.pass(to, c.kindOfGap(to, unseen, now))
 	}
 }
 
 func (c *cursor) kindOfGap(to, unseen uint64, now time.Time) gapKind {
-	from := c.account.position
+	from := c.ledger.position
 	needsProof := c.catchUp.reason != noCatchUp
 	switch {
 	case unseen == 0 && !c.isWhole && c.readiness.covers(from, now):
 		return noneOfOurs // after a delivery to another program, the consumer may have waited for its ack
 	case unseen > 0 && !needsProof && (c.isWhole && to-from <= unseen || !c.keepsAcked):
-		return noneOfOurs // other programs have received them, and their acks may remove them
+		return noneOfOurs // other programs have probably received them; if not, skipBefore opens a gap
 	case unseen > 0:
 		return mayBeUnseen
 	case !c.needsEvidence(from):
@@ -75,12 +76,12 @@ func (c *cursor) kindOfGap(to, unseen uint64, now time.Time) gapKind {
 func (c *cursor) passRemoved(s *jsapi.Stream, limit uint64, now time.Time) {
 	to := min(s.State.FirstKept()-1, limit)
 	wasAway := c.catchUp.reason == lostConnection || c.nextDelivery == 0
-	if to <= c.account.position {
+	if to <= c.ledger.position {
 		return
 	}
 	if c.isWhole || wasAway && c.keepsAcked {
 		c.dropAnnouncements() // or they would count twice
-		c.account.pass(to, allRemoved)
+		c.ledger.pass(to, allRemoved)
 	} else {
 		c.passTo(to, 0, now)
 	}
@@ -88,33 +89,33 @@ func (c *cursor) passRemoved(s *jsapi.Stream, limit uint64, now time.Time) {
 
 // dropAnnouncements is called if it will not be seen whether the announced messages arrive.
 func (c *cursor) dropAnnouncements() {
-	if c.account.suspected > 0 && c.announced.earlier.left > 0 {
-		c.account.loss.isUnknown = true
+	if c.ledger.suspected > 0 && c.announced.earlier.left > 0 {
+		c.ledger.loss.isUnknown = true
 	}
-	c.account.suspected = 0
+	c.ledger.suspected = 0
 	c.announced = announcements{}
 }
 
-// accountFor records a delivery. unseen counts the deliveries before it that did not reach us.
-func (c *cursor) accountFor(d *jsapi.Delivery, unseen uint64, now time.Time) {
-	isAhead := d.StreamSeq > c.account.position
+// recordDelivery records a delivery. unseen counts the deliveries before it that did not reach us.
+func (c *cursor) recordDelivery(d *jsapi.Delivery, unseen uint64, now time.Time) {
+	isAhead := d.StreamSeq > c.ledger.position
 	if isAhead && d.Times > 1 { // the messages before it may be repeated, too
 		unseen = max(unseen, 1)
 	}
-	needsEvidence := c.needsEvidence(c.account.position)
+	needsEvidence := c.needsEvidence(c.ledger.position)
 	if !c.isWhole { // an old message shows a delay that only the server knew, such as a pause
 		c.readiness.delay(c.clock.storedAt(d, now))
 	}
 	if unseen == 0 && c.hasOverrun(d, now) {
-		c.account.pass(d.StreamSeq-1, overrun)
+		c.ledger.pass(d.StreamSeq-1, overrun)
 	}
 	c.passTo(d.StreamSeq-1, unseen, now)
-	c.account.pass(d.StreamSeq, noneOfOurs)
+	c.ledger.pass(d.StreamSeq, noneOfOurs)
 	if needsEvidence && d.Times == 1 {
-		c.account.addProof(c.announced.arrive(d, c.clock.at(now)))
+		c.ledger.addProof(c.announced.arrive(d, c.clock.at(now)))
 	}
 	if isAhead && d.Times == 1 { // the consumer repeats older messages first
-		c.account.endRedeliveries()
+		c.ledger.endRedeliveries()
 	}
 	if !c.isWhole {
 		c.readiness.resume(now)
@@ -124,7 +125,7 @@ func (c *cursor) accountFor(d *jsapi.Delivery, unseen uint64, now time.Time) {
 
 // hasOverrun reports whether d, and the gap before it, have waited for space in the queue.
 func (c *cursor) hasOverrun(d *jsapi.Delivery, now time.Time) bool {
-	if c.isWhole || !c.keepsAcked || c.readiness.covers(c.account.position, now) {
+	if c.isWhole || !c.keepsAcked || c.readiness.covers(c.ledger.position, now) {
 		return false
 	}
 	return c.clock.storedAt(d, now).Before(c.readiness.fullUntil)
@@ -136,6 +137,11 @@ func (c *cursor) checkReady(now time.Time) {
 		c.readiness.resume(now)
 	}
 }
+
+// endFullQueue records that the reader had no request until now, because its queue was full.
+func (c *cursor) endFullQueue(now time.Time) { c.readiness.fullUntil = now }
+
+func (c *cursor) setRoundTrip(d time.Duration) { c.readiness.roundTrip = d }
 
 // follow applies the position that the consumer has reached, if it has no message for us now.
 func (c *cursor) follow(p jsapi.Position, now time.Time) {
@@ -150,11 +156,11 @@ func (c *cursor) follow(p jsapi.Position, now time.Time) {
 		return // it may wait for our ack
 	}
 	c.hasPending = false
-	c.account.addProof(c.announced.announce(0, c.clock.at(now)))
+	c.ledger.addProof(c.announced.announce(0, c.clock.at(now)))
 	c.checkReady(now)
 	if c.catchUp.phase == upToDate { // otherwise the backlog's end may yet pass the gap
-		c.account.forgetHints()
-		c.account.endRedeliveries()
+		c.ledger.forgetHints()
+		c.ledger.endRedeliveries()
 	}
 }
 
@@ -172,14 +178,14 @@ func (c *cursor) endBacklog(now time.Time) {
 		return
 	}
 	c.stopExpectingLast()
-	if c.needsEvidence(c.account.position) {
+	if c.needsEvidence(c.ledger.position) {
 		c.passTo(c.catchUp.end, 0, now)
 	} else { // nats-server may count a new message as pending too late, so the state decides
-		c.account.pass(c.catchUp.end, allOurs)
+		c.ledger.pass(c.catchUp.end, allOurs)
 	}
-	c.account.endRedeliveries()
+	c.ledger.endRedeliveries()
 	c.catchUp.phase = upToDate
-	if c.catchUp.reason != noCatchUp && c.account.hasGaps() {
+	if c.catchUp.reason != noCatchUp && c.ledger.hasGaps() {
 		c.catchUp.phase = awaitsProof
 		c.nextCheckAt = time.Time{}
 	}
@@ -194,14 +200,14 @@ func (c *cursor) handleLoss(now time.Time) {
 
 // loseTrack is called if the stream's sequences do not continue from our position.
 func (c *cursor) loseTrack() {
-	c.account.loss.isUnknown = true
+	c.ledger.loss.isUnknown = true
 	c.catchUp.lastLate = 0
 }
 
 // needsState reports whether the cursor waits for a state of the stream.
 func (c *cursor) needsState() bool {
 	awaitsState := c.catchUp.phase == awaitsEnd || c.catchUp.phase == awaitsProof
-	return awaitsState || len(c.account.open) > 0 || !c.isWhole && c.readiness.needsState()
+	return awaitsState || len(c.ledger.open) > 0 || !c.isWhole && c.readiness.needsState()
 }
 
 // stateCheck describes a request for the state of the stream.
@@ -211,7 +217,7 @@ type stateCheck struct {
 }
 
 func (c *cursor) beginCheck(now time.Time) stateCheck {
-	c.account.beginCheck()
+	c.ledger.beginCheck()
 	c.nextCheckAt = now.Add(checkInterval)
 	return stateCheck{now, c.catchUp.phase}
 }
@@ -224,35 +230,37 @@ func (c *cursor) endCheck(check stateCheck, stream *jsapi.Stream, now time.Time)
 	}
 	c.clock.set(stream.Timestamp, check.at)
 	c.settleChecked(s)
-	c.readiness.handleState(s, check.at, c.account.position)
+	c.readiness.handleState(s, check.at, c.ledger.position)
 	switch {
 	case check.phase != c.catchUp.phase:
 	case check.phase == awaitsEnd:
 		c.catchUp.end = s.LastSeq
-		c.awaitBacklog(c.account.position >= s.LastSeq && c.account.again.size == 0, now)
+		c.awaitBacklog(c.ledger.position >= s.LastSeq && c.ledger.again.size == 0, now)
 	case check.phase == awaitsProof:
 		c.catchUp.phase = upToDate
 	}
 }
 
+func (c *cursor) failCheck() { c.ledger.failCheck() }
+
 func (c *cursor) settleChecked(s *jsapi.StreamState) {
-	c.account.endCheck(s)
+	c.ledger.endCheck(s)
 	if s != nil && s.Removed() == c.removedBefore { // all holes are older than the subscription
-		c.account.suspected = 0
+		c.ledger.suspected = 0
 	}
 }
 
 // takeReports returns the contents of the events that are due.
 func (c *cursor) takeReports(now time.Time) []catchUpReport {
-	return c.catchUp.takeReports(&c.account.loss, now)
+	return c.catchUp.takeReports(&c.ledger.loss, now)
 }
 
 // beginLastCheck is called at the end of the subscription. It reports whether takeLastReports needs
 // the state of the stream.
 func (c *cursor) beginLastCheck() bool {
-	c.account.endRedeliveries()
-	c.account.beginCheck()
-	return c.account.hasGaps()
+	c.ledger.endRedeliveries()
+	c.ledger.beginCheck()
+	return c.ledger.hasGaps()
 }
 
 // takeLastReports returns the events for all that is not reported yet. stream is nil if its state
@@ -268,18 +276,18 @@ func (c *cursor) takeLastReports(stream *jsapi.Stream, now time.Time) []catchUpR
 		c.catchUp.phase = upToDate
 	}
 	reports := c.takeReports(now)
-	if c.account.loss != (loss{}) {
-		reports = append(reports, c.catchUp.takeLoss(&c.account.loss, now)...)
+	if c.ledger.loss != (loss{}) {
+		reports = append(reports, c.catchUp.takeLoss(&c.ledger.loss, now)...)
 	}
 	return reports
 }
 
-// agenda shows what the readLoop must do for the account. The loop must be woken if it changes.
+// agenda shows what the readLoop must do for the ledger. The loop must be woken if it changes.
 type agenda struct {
 	phase               catchUpPhase
 	hasLoss, needsState bool
 }
 
 func (c *cursor) agenda() agenda {
-	return agenda{c.catchUp.phase, c.account.loss != loss{}, c.needsState()}
+	return agenda{c.catchUp.phase, c.ledger.loss != loss{}, c.needsState()}
 }

@@ -10,12 +10,12 @@ import (
 	"vigil/internal/jsapi"
 )
 
-// account records what has become of each sequence of a stream, for Replay and Durable.
+// ledger records what has become of each sequence of a stream, for Replay and Durable.
 //
 // The position moves forward only in pass. A range that it passes without a message is a gap, and
 // settle finds out what was in it: other subjects, removed messages, or something unknown. "No
 // message was missed" means that all gaps had only other subjects.
-type account struct {
+type ledger struct {
 	position uint64 // each sequence up to this one was received, or is in a gap
 
 	open    []gap // they wait for a state of the stream
@@ -66,38 +66,38 @@ type loss struct {
 }
 
 // pass moves the position to the sequence to, over a gap of this kind.
-func (a *account) pass(to uint64, kind gapKind) {
-	if to <= a.position {
+func (l *ledger) pass(to uint64, kind gapKind) {
+	if to <= l.position {
 		return
 	}
-	g := gap{from: a.position + 1, to: to, size: to - a.position, kind: kind}
-	a.position = to
+	g := gap{from: l.position + 1, to: to, size: to - l.position, kind: kind}
+	l.position = to
 	switch kind {
 	case noneOfOurs:
 	case allRemoved:
-		a.apply(settle([]gap{g}, nil, a.proved))
+		l.apply(settle([]gap{g}, nil, l.proved))
 	case mayBeUnseen:
-		a.again.join(g)
+		l.again.join(g)
 	default:
-		a.addOpen(g)
+		l.addOpen(g)
 	}
 }
 
-// restartAt begins the account again, in a stream that does not continue at the position.
-func (a *account) restartAt(position uint64) {
-	isUnknown := a.loss.isUnknown || a.hasGaps()
-	*a = account{position: position, loss: a.loss}
-	a.loss.isUnknown = isUnknown
+// restartAt begins the ledger again, in a stream that does not continue at the position.
+func (l *ledger) restartAt(position uint64) {
+	isUnknown := l.loss.isUnknown || l.hasGaps()
+	*l = ledger{position: position, loss: l.loss}
+	l.loss.isUnknown = isUnknown
 }
 
-func (a *account) hasGaps() bool { return len(a.open) > 0 || a.again.size > 0 }
+func (l *ledger) hasGaps() bool { return len(l.open) > 0 || l.again.size > 0 }
 
-func (a *account) addOpen(g gap) {
-	if len(a.open) >= maxOpenGaps && len(a.open) > a.checked {
-		a.open[len(a.open)-1].join(g)
+func (l *ledger) addOpen(g gap) {
+	if len(l.open) >= maxOpenGaps && len(l.open) > l.checked {
+		l.open[len(l.open)-1].join(g)
 		return
 	}
-	a.open = append(a.open, g)
+	l.open = append(l.open, g)
 }
 
 // join adds another gap, which must have no sequence in common with g.
@@ -113,12 +113,12 @@ func (g *gap) join(other gap) {
 }
 
 // release records that a received message must be delivered again.
-func (a *account) release(seq uint64) { a.again.join(gap{seq, seq, 1, mayBeUnseen}) }
+func (l *ledger) release(seq uint64) { l.again.join(gap{seq, seq, 1, mayBeUnseen}) }
 
 // receiveAgain records a message that arrives after the position has passed it. It reports whether
 // that was expected.
-func (a *account) receiveAgain(seq uint64) (isExpected bool) {
-	g := &a.again
+func (l *ledger) receiveAgain(seq uint64) (isExpected bool) {
+	g := &l.again
 	if g.size == 0 || seq < g.from || g.to < seq {
 		return false
 	}
@@ -130,68 +130,68 @@ func (a *account) receiveAgain(seq uint64) (isExpected bool) {
 }
 
 // endRedeliveries is called when the consumer has delivered again all that it will.
-func (a *account) endRedeliveries() {
-	if a.again.size > 0 {
-		a.addOpen(a.again)
+func (l *ledger) endRedeliveries() {
+	if l.again.size > 0 {
+		l.addOpen(l.again)
 	}
-	a.again = gap{}
+	l.again = gap{}
 }
 
 // addProof records announced messages that will not arrive.
-func (a *account) addProof(n uint64) {
-	a.proved += n
-	a.apply(verdict{})
+func (l *ledger) addProof(n uint64) {
+	l.proved += n
+	l.apply(verdict{})
 }
 
 // forgetHints is called when the consumer has nothing left that it has announced.
-func (a *account) forgetHints() {
-	if len(a.open) == 0 {
-		a.proved = 0
-		a.suspected = 0
+func (l *ledger) forgetHints() {
+	if len(l.open) == 0 {
+		l.proved = 0
+		l.suspected = 0
 	}
 }
 
 // allowOtherSubjects is called if the open gaps may have had other subjects after all.
-func (a *account) allowOtherSubjects() {
-	for i, g := range a.open {
+func (l *ledger) allowOtherSubjects() {
+	for i, g := range l.open {
 		if g.kind == skipped || g.kind == allOurs {
-			a.open[i].kind = mayBeOurs
+			l.open[i].kind = mayBeOurs
 		}
 	}
 }
 
 // beginCheck is called before the state of the stream is requested.
-func (a *account) beginCheck() { a.checked = len(a.open) }
+func (l *ledger) beginCheck() { l.checked = len(l.open) }
 
 // endCheck settles the gaps that were passed before that request. s is nil if it has failed for good.
-func (a *account) endCheck(s *jsapi.StreamState) {
-	a.apply(settle(a.open[:a.checked], s, a.proved))
-	a.open = slices.Delete(a.open, 0, a.checked)
-	a.checked = 0
+func (l *ledger) endCheck(s *jsapi.StreamState) {
+	l.apply(settle(l.open[:l.checked], s, l.proved))
+	l.open = slices.Delete(l.open, 0, l.checked)
+	l.checked = 0
 }
 
 // failCheck settles the gaps whose report must not wait for another request.
-func (a *account) failCheck() {
+func (l *ledger) failCheck() {
 	var left []gap
-	for _, g := range a.open {
+	for _, g := range l.open {
 		if g.kind == skipped {
-			a.apply(settle([]gap{g}, nil, a.proved))
+			l.apply(settle([]gap{g}, nil, l.proved))
 		} else {
 			left = append(left, g)
 		}
 	}
-	a.open = left
-	a.checked = 0
+	l.open = left
+	l.checked = 0
 }
 
-func (a *account) apply(v verdict) {
-	a.proved -= min(a.proved, v.removed)
-	a.suspected += v.suspected
-	confirmed := min(a.proved, a.suspected)
-	a.proved -= confirmed
-	a.suspected -= confirmed
-	a.loss.dropped += v.removed + confirmed
-	a.loss.isUnknown = a.loss.isUnknown || v.isUnknown
+func (l *ledger) apply(v verdict) {
+	l.proved -= min(l.proved, v.removed)
+	l.suspected += v.suspected
+	confirmed := min(l.proved, l.suspected)
+	l.proved -= confirmed
+	l.suspected -= confirmed
+	l.loss.dropped += v.removed + confirmed
+	l.loss.isUnknown = l.loss.isUnknown || v.isUnknown
 }
 
 // verdict is the result of settle. The zero value means that the gaps had only other subjects.
@@ -378,7 +378,7 @@ func (r *readiness) needsState() bool {
 	return r.delayedTo == math.MaxUint64 && r.delayedSince.IsZero()
 }
 
-// handleState applies a state of the stream. The account is at position.
+// handleState applies a state of the stream. The ledger is at position.
 func (r *readiness) handleState(s *jsapi.StreamState, requestedAt time.Time, position uint64) {
 	if r.delayedTo != math.MaxUint64 || requestedAt.Before(r.readyAt) {
 		return

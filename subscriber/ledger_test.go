@@ -40,7 +40,7 @@ func TestSettle(t *testing.T) {
 
 func TestAccountHasFewGaps(t *testing.T) {
 	const messages = 100_000
-	var a account
+	var a ledger
 	for seq := uint64(1); seq < 2*messages; seq += 2 {
 		a.pass(seq, mayBeOurs)
 		a.pass(seq+1, noneOfOurs)

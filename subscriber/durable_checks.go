@@ -1,0 +1,125 @@
+package subscriber
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"vigil/internal/jsapi"
+	"vigil/subscriber/internal/jsclient"
+)
+
+// reclaimLost sends naks for the deliveries that were lost with the last connection. If it fails,
+// the broker repeats them after ack_wait.
+func (c *streamChecks) reclaimLost(ctx context.Context) {
+	r := c.replay
+	select {
+	case <-time.After(reclaimWait):
+	case <-ctx.Done():
+		return
+	}
+	consumer, err := r.source.DurableInfo(ctx, c.newCaller(), r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	naks := r.cursor.reclaim.naks(consumer, r.cursor.lastSeq)
+	r.mu.Unlock()
+	_ = r.api.PublishAll(ackNak, naks...)
+}
+
+// checkBacklog ends the wait for a backlog that a durable consumer no longer has. Other programs
+// have received it, or the stream has dropped it. An idle heartbeat does not show that: the
+// consumer also sends one while it waits for an ack.
+func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	isWaiting := r.cursor.catchUp.phase == awaitsBacklog && len(r.cursor.unacked.unhandled) == 0
+	r.mu.Unlock()
+	if !r.opts.isDurable || !isWaiting {
+		return
+	}
+	consumer, err := r.source.DurableInfo(ctx, caller, r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cursor.hasAllOf(consumer) {
+		now := time.Now()
+		r.cursor.follow(consumer.Delivered, now)
+		r.cursor.endBacklog(now)
+		signal(r.wake)
+	}
+}
+
+// earlyCheck returns a channel that fires when adjustPrefetch is due before the first regular check,
+// or nil. Only the first start has one: after an outage, other programs may still be reconnecting.
+func (c *streamChecks) earlyCheck() <-chan time.Time {
+	r := c.replay
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isFirstStart := r.prefetch.stoppedAt.IsZero()
+	if !isFirstStart || !r.prefetch.lacksOneCheck() {
+		return nil
+	}
+	return time.After(earlyCheckDelay)
+}
+
+func (c *streamChecks) checkPrefetch(ctx context.Context) { c.adjustPrefetch(ctx, c.newCaller()) }
+
+// adjustPrefetch raises max_ack_pending of the durable consumer if more messages wait in the stream
+// and no other program reads from the consumer. Messages are then prefetched, and we do not wait a
+// round trip for each message. If there is another program, adjustPrefetch sets max_ack_pending to
+// 1, so that messages are handled one at a time.
+func (c *streamChecks) adjustPrefetch(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	stream := r.stream
+	unhandledBefore := len(r.cursor.unacked.unhandled)
+	deliveriesBefore := r.deliveries
+	waitsForNext := r.cursor.hasPending && unhandledBefore <= 1
+	waitsForOthers := r.cursor.unacked.early > 0 && r.cursor.order.isShared
+	canPrefetch := r.opts.isDurable && r.prefetch.limit > 1
+	r.mu.Unlock()
+	if !canPrefetch || !waitsForNext && !waitsForOthers {
+		return
+	}
+	consumer, err := r.source.DurableInfo(ctx, caller, stream)
+	if err != nil {
+		return
+	}
+	if !r.source.IsMadeByDurable(&consumer.Config) { // an operator has changed it
+		r.restartConsumer()
+		signal(r.wake)
+		return
+	}
+	r.mu.Lock()
+	// The answer includes the messages that were on their way. One more may be unacked because its
+	// ack is in flight.
+	arrivedMeanwhile := r.deliveries - deliveriesBefore
+	ourUnacked := max(1, len(r.cursor.unacked.unhandled), unhandledBefore+arrivedMeanwhile)
+	n := r.prefetch.choose(consumer, ourUnacked, r.cursor.lastSeq)
+	r.mu.Unlock()
+	if n == consumer.Config.MaxAckPending {
+		return
+	}
+	err = r.source.SetMaxAckPending(ctx, caller, stream, consumer, n)
+	for n > 1 && jsapi.Is(err, jsapi.ErrAckPending) {
+		// The server or the account has a lower limit. The error does not contain it.
+		n /= 2
+		r.mu.Lock()
+		r.prefetch.limit = n
+		r.mu.Unlock()
+		err = r.source.SetMaxAckPending(ctx, caller, stream, consumer, n)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil {
+		r.prefetch.soleReaderChecks = 0
+	}
+	if _, isRefused := errors.AsType[*PermissionError](err); isRefused {
+		r.prefetch.isRefused = true
+		r.prefetch.limit = 1
+	}
+}

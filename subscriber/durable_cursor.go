@@ -1,0 +1,92 @@
+package subscriber
+
+//vigil:pure
+
+import "vigil/internal/jsapi"
+
+// durableCursor is the part of a cursor that only Durable uses.
+type durableCursor struct {
+	unacked      unackedMsgs
+	order        order
+	reclaim      reclaim
+	lastAdmitted storedID // the last message that has entered the queue
+	missing      gap      // the sequences of deliveries that may be lost, until the queue passes them
+}
+
+// showsReset reports whether d is our first delivery after a reset of the durable consumer.
+func (c *cursor) showsReset(d *jsapi.Delivery, reply string) bool {
+	isNumberUsed := d.ConsumerSeq < c.nextDelivery && string(d.Consumer) == c.consumer
+	return isNumberUsed && c.unacked.showsReset(d, reply)
+}
+
+// classifyDurable also returns the number of deliveries before d that did not reach us.
+func (c *cursor) classifyDurable(d *jsapi.Delivery, reply string) (_ deliveryKind, unseen uint64) {
+	if d.ConsumerSeq < c.nextDelivery {
+		unseen = 1 // a reset has skipped the messages before it on purpose
+	} else {
+		unseen = d.ConsumerSeq - c.nextDelivery
+	}
+	c.reclaim.countDelivery(reply, d.ConsumerSeq > c.nextDelivery)
+	c.nextDelivery = d.ConsumerSeq + 1
+	c.lastAgain = notExpected
+	isNew := c.unacked.add(d, reply)
+	if !isNew { // a server that crashed may have lost the ack
+		return duplicateDelivery, unseen
+	}
+	return newDelivery, unseen
+}
+
+// returnDelivery releases a message of a durable consumer that arrives while we do not read. When
+// we read again, the server repeats it, in the right order.
+func (c *cursor) returnDelivery(d *jsapi.Delivery, reply string) {
+	c.unacked.nak(d, reply)
+	if d.ConsumerSeq == c.nextDelivery { // or continueWith would take it for another program's
+		c.nextDelivery++
+	}
+}
+
+// release releases all unhandled messages except the first keep ones, to be delivered again.
+func (c *cursor) release(keep int) {
+	if len(c.unacked.unhandled) <= keep {
+		return
+	}
+	for _, m := range c.unacked.unhandled[keep:] {
+		c.ledger.release(m.seq)
+	}
+	c.unacked.release(keep)
+	if keep > 0 {
+		c.lastAdmitted = c.unacked.unhandled[keep-1].storedID
+	}
+	c.setAdmitted(c.lastAdmitted) // a new consumer must not start after a missing message
+}
+
+// forgetUnacked is called if the consumer was reset or replaced. It returns the message that the
+// program has begun.
+func (c *cursor) forgetUnacked() (begun storedID) { return c.unacked.reset() }
+
+func (c *cursor) consumerDeleted() { c.unacked.clearAckSubjects() }
+
+func (c *cursor) beginMessage(id storedID) (passes int) { return c.unacked.start(id) }
+func (c *cursor) finishMessage() (ackSubject string)    { return c.unacked.finish() }
+
+// leave keeps the program from beginning another message.
+func (c *cursor) leave() { c.unacked.isLeaving = true }
+
+// releaseAll leaves the unhandled messages to the next run, so the ledger does not wait for them.
+func (c *cursor) releaseAll() { c.unacked.release(0) }
+
+func (c *cursor) repeatAck(subject string) { c.unacked.toAck = append(c.unacked.toAck, subject) }
+
+func (c *cursor) takeAcks() []string {
+	subjects := c.unacked.toAck
+	c.unacked.toAck = nil
+	return subjects
+}
+
+func (c *cursor) takeNaks() []string {
+	c.refetch()
+	return c.unacked.takeNaks()
+}
+
+// dropNaks is called if another program may have the messages that we have released.
+func (c *cursor) dropNaks() { c.unacked.toNak = nil }

@@ -1,0 +1,115 @@
+package subscriber
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"vigil/internal/wire"
+)
+
+// admitLocked passes messages to the queue, as far as the order allows. Only the connection's
+// reader may call it.
+func (r *replay) admitLocked(a arrival) {
+	for {
+		op := r.cursor.admitNext(a, r.prefetch.isForeign)
+		if op == nil {
+			return
+		}
+		r.sub.collect(op, false)
+		r.blocked = nil
+	}
+}
+
+// offerLocked queues a delivery that the cursor has recorded, or keeps it as an early message.
+func (r *replay) offerLocked(a arrival) {
+	r.admitLocked(a)
+	if r.cursor.unacked.early > 0 {
+		_, queued, _ := r.sub.queue.size()
+		r.cursor.keepEarly(a, r.sub.opts.maxBytes-queued)
+		signal(r.wake)
+	}
+}
+
+// requestProof requests the state of the consumer while the reader is blocked.
+func (l *readLoop) requestProof() {
+	r := l.replay
+	now := time.Now()
+	r.mu.Lock()
+	isBlocked := r.cursor.unacked.isBlocked() && !r.sub.queue.closed()
+	r.proof.check(isBlocked, max(r.cursor.lastAdmitted.seq, r.cursor.order.othersTo), now)
+	if !isBlocked {
+		r.mu.Unlock()
+		return
+	}
+	isDue, next := r.proof.takeRequest(now)
+	generation := r.health.generation
+	r.mu.Unlock()
+	if isDue {
+		r.api.RequestState(r.opts.durable, generation)
+	}
+	l.proofTimer.Reset(next)
+}
+
+// handleProof applies op if it is an answer to requestProof. After an error, that asks again.
+func (r *replay) handleProof(op *wire.Op) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	consumer := r.api.ParseState(op, r.health.generation)
+	if consumer == nil || r.health.hasEnded {
+		return
+	}
+	r.proof.isAnswered = true
+	r.cursor.handleProof(consumer, r.proof.requestedAt)
+	r.admitLocked(arrival{})
+	if r.proof.hasLasted(recountAfter, r.proof.requestedAt) {
+		r.cursor.recount(consumer)
+	}
+	signal(r.wake)
+}
+
+// reportBlocked reports a long wait for a proof, once. If another program reads, each may have
+// messages that the other one waits for.
+func (r *replay) reportBlocked() (mustStepAside bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.proof.hasLasted(proofOverdueAfter, time.Now()) {
+		r.blocked = nil
+		return false
+	}
+	if !r.cursor.unacked.isBlocked() {
+		return false
+	}
+	isShared := r.cursor.order.isShared
+	if r.blocked == nil || isShared {
+		err := blockedError(r.opts.durable, r.cursor.unacked.unhandled[0].seq, isShared)
+		r.blocked = &replayError{r.sub.subject, err}
+		r.emitFailed(r.blocked)
+	}
+	return isShared
+}
+
+func blockedError(consumer string, seq uint64, isShared bool) error {
+	next := "reading continues when that is acked, removed or delivered again; " +
+		"look for another client of the consumer"
+	if isShared {
+		next = "this program pauses for some seconds, so that one program gets all unacked messages"
+	}
+	return fmt.Errorf("message %d waits for an earlier one that consumer %s may have delivered "+
+		"elsewhere; %s", seq, consumer, next)
+}
+
+// stepAside lets our request and our early messages expire. The time is random, so that one program
+// returns first.
+func (r *replay) stepAside(lost <-chan struct{}) {
+	r.stopReading(time.Now())
+	select {
+	case <-time.After(durablePullExpiry + rand.N(durablePullExpiry)):
+	case <-lost:
+	case <-r.sub.queue.finished:
+	case <-r.ctx.Done():
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cursor.dropNaks()
+}

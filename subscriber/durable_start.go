@@ -1,0 +1,116 @@
+package subscriber
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"vigil/internal/jsapi"
+	"vigil/subscriber/internal/jsclient"
+)
+
+// existingConsumer returns the durable consumer with the name of this subscription, or nil. If
+// Durable's own consumer would skip messages, it deletes that, and returns nil. It may update
+// stream.
+func (r *replay) existingConsumer(
+	ctx context.Context, caller jsclient.Caller, stream *jsapi.Stream,
+) (*jsapi.Consumer, error) {
+	if !r.opts.isDurable {
+		return nil, nil
+	}
+	consumer, err := r.source.FindDurable(ctx, caller, stream)
+	r.mu.Lock()
+	wasForeign := r.prefetch.isForeign
+	r.mu.Unlock()
+	switch {
+	case err != nil:
+		return nil, err
+	case consumer == nil && wasForeign: // its owner may be replacing it
+		return nil, deletedError(r.opts.durable)
+	case consumer == nil:
+		return nil, nil
+	}
+	isOwn := r.source.IsMadeByDurable(&consumer.Config)
+	isAhead := consumer.IsAheadOf(stream)
+	r.mu.Lock()
+	wouldSkip := r.cursor.wouldSkip(stream, consumer)
+	r.mu.Unlock()
+	switch {
+	case isAhead && !isOwn:
+		return nil, refuseAhead(consumer, stream)
+	case !isOwn || !isAhead && !wouldSkip:
+		return consumer, nil
+	}
+	if err := r.source.DeleteDurable(ctx, caller, stream.Config.Name); err != nil {
+		return nil, err
+	}
+	if !wouldSkip {
+		r.mu.Lock()
+		r.cursor.continueAtEnd(stream, aheadError(consumer, stream))
+		r.mu.Unlock()
+	}
+	return nil, nil
+}
+
+// continueDurable starts to read from a durable consumer that exists.
+func (r *replay) continueDurable(
+	ctx context.Context, caller jsclient.Caller,
+	stream *jsapi.Stream, consumer *jsapi.Consumer, connNumber int64, requestedAt time.Time,
+) error {
+	hasLastAcked, err := r.findLastAcked(ctx, caller, stream, consumer)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	isForeign := r.prefetch.isRefused || !r.source.IsMadeByDurable(&consumer.Config)
+	isRaised := !isForeign && consumer.Config.MaxAckPending > 1
+	// For a foreign consumer, we release only messages that we have just received.
+	isStillOurs := isForeign || r.prefetch.isStillOurs(isRaised, time.Now())
+	if r.health.isReplacedBy(consumer, connNumber) {
+		r.forgetUnackedLocked()
+		r.cursor.consumerDeleted()
+	}
+	wasUnordered := r.prefetch.isUnordered
+	r.mu.Unlock()
+	if isRaised {
+		// Get the unacked messages first, and then one message at a time, until it is known that no
+		// other program reads from this consumer.
+		err := r.source.SetMaxAckPending(ctx, caller, stream.Config.Name, consumer, 1)
+		_, isForeign = errors.AsType[*PermissionError](err)
+		if err != nil && !isForeign {
+			return err
+		}
+	}
+	r.mu.Lock()
+	r.useStreamLocked(stream, consumer, isForeign)
+	r.cursor.checkLaterConsumer(stream, consumer, time.Now())
+	r.cursor.continueWith(stream, consumer, hasLastAcked, requestedAt)
+	r.mu.Unlock()
+	r.useConsumer(stream, consumer, connNumber, isStillOurs)
+	if isForeign && consumer.Config.MaxAckPending != 1 && !wasUnordered {
+		r.emitFailed(&replayError{r.sub.subject, unorderedError(consumer)})
+	}
+	return nil
+}
+
+// maxListedSubjects limits the size of an answer with the subjects that match a wildcard.
+const maxListedSubjects = 10_000
+
+// findLastAcked reports whether the stream provably has the last acked message and all later ones.
+// Only a new run that reads some subjects needs that, and only after the stream has removed messages.
+func (r *replay) findLastAcked(
+	ctx context.Context, caller jsclient.Caller, stream *jsapi.Stream, consumer *jsapi.Consumer,
+) (bool, error) {
+	state := &stream.State
+	isNeeded := !r.HasPosition() && !stream.Config.IsAllIn(r.sub.subject) && state.Removed() > 0
+	isTooLarge := state.NumSubjects > maxListedSubjects && strings.ContainsAny(r.sub.subject, "*>")
+	if !isNeeded || isTooLarge || state.Holes() > 0 {
+		return false, nil
+	}
+	after, err := r.source.StreamSubjects(ctx, caller, stream.Config.Name)
+	if err != nil {
+		return false, err
+	}
+	return keepsLastAcked(state, consumer, &after.State), nil
+}
