@@ -23,7 +23,12 @@ func serveAll(l net.Listener, conns *sync.WaitGroup, serve func(net.Conn)) {
 // obey logs a client in as a broker does, and calls act with each of its operations until act returns false. It returns
 // true in that case, and false if the connection ended first.
 func obey(nc net.Conn, act func(op *wire.Op) bool) (ended bool) {
-	info := wire.InfoLine{ServerID: "N", Version: "2.15.2", Proto: 1, Headers: true, MaxPayload: 1 << 20}
+	return obeyAs(nc, wire.InfoLine{ServerID: "N"}, act)
+}
+
+// obeyAs is obey for a server with this INFO.
+func obeyAs(nc net.Conn, info wire.InfoLine, act func(op *wire.Op) bool) (ended bool) {
+	info.Version, info.Proto, info.Headers, info.MaxPayload = "2.15.2", 1, true, 1<<20
 	if _, err := nc.Write(wire.AppendInfo(nil, &info)); err != nil {
 		return false
 	}

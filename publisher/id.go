@@ -1,19 +1,17 @@
 package publisher
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"sync/atomic"
 
 	"github.com/google/uuid"
 
+	"vigil/internal/client"
 	"vigil/internal/wire"
 )
 
-// idHeader is the message ID header. JetStream and the subscriber's option DropRepeats use it to detect a message
-// that was sent twice.
-const idHeader = "Nats-Msg-Id"
+const idHeader = client.IDHeader
 
 // ids makes unique message IDs: UUIDs of version 8 (RFC 9562, section 5.8), in this form:
 //
@@ -58,35 +56,4 @@ func (i *ids) appendBlock(dst []byte) []byte {
 func (i *ids) appendLine(dst []byte) []byte {
 	var buf [blockSize]byte
 	return append(dst, i.appendBlock(buf[:0])[len("NATS/1.0\r\n"):]...)
-}
-
-// text returns the next ID.
-func (i *ids) text() string {
-	var buf [blockSize]byte
-	return string(i.appendBlock(buf[:0])[idOffset : blockSize-len("\r\n\r\n")])
-}
-
-// forStore returns the ID with which StoreMsg sends a message that has the ID given, or none.
-func (i *ids) forStore(given, subject string) string {
-	switch {
-	case given == "":
-		return i.text()
-	case wire.IsGeneratedID(given): // the message is forwarded, and the stream may have the original
-		return deriveID(given, subject)
-	}
-	return given
-}
-
-// deriveID returns an ID of the generated form that depends only on id and subject. It has 92 bits of their hash.
-// The result must never change: programs of two releases may forward the same message.
-func deriveID(id, subject string) string {
-	sum := sha256.Sum256([]byte(id + subject)) // id has a fixed length
-	digits := hex.EncodeToString(sum[:])
-	derived := []byte(wire.GeneratedIDForm)
-	for i, c := range derived {
-		if c == 'x' {
-			derived[i] = digits[i]
-		}
-	}
-	return string(derived)
 }

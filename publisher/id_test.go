@@ -15,7 +15,7 @@ func TestIDs(t *testing.T) {
 	var p, other ids
 	p.init()
 	other.init()
-	first := p.text()
+	first := string(p.appendBlock(nil)[idOffset:][:len(wire.GeneratedIDForm)])
 	last := first
 	for n := range 1000 {
 		if n == 500 {

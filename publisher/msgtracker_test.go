@@ -66,7 +66,7 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 	for seed := range uint64(60) {
 		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1000, 0), heard: make(map[string][]uint64),
 			listens: make(map[string]bool), ids: make(map[uint64]bool), isStream: func(s string) bool { return s[:3] == "sto" }}
-		r := newMsgTracker(true, new(knownStreams))
+		r := trackerWithoutAPI(true)
 		sent := make(map[string][]uint64)
 		results := 0
 		step := func() {
@@ -152,7 +152,7 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 // Without Confirmed, lost messages are reported once and in order, and so are those that a stream refuses.
 func TestLostMessagesAreReported(t *testing.T) {
 	now := time.Unix(1000, 0)
-	r := newMsgTracker(false, new(knownStreams))
+	r := trackerWithoutAPI(false)
 	var results []error
 	for n, subj := range []string{"orders", "orders", "orders", "stored"} {
 		r.add(&trackedMsg{subject: subj, sendNumber: int64(n + 1), done: func(err error) { results = append(results, err) }})
@@ -184,7 +184,7 @@ func TestLostMessagesAreReported(t *testing.T) {
 func TestTrackerCountsMessagesOfTheConnection(t *testing.T) {
 	for _, repeats := range []bool{false, true} {
 		now := time.Unix(1000, 0)
-		r := newMsgTracker(repeats, new(knownStreams))
+		r := trackerWithoutAPI(repeats)
 		r.add(&trackedMsg{subject: "orders", sendNumber: 1, done: func(error) {}})
 		r.noResponders(1, now)
 		if _, ok := r.startBarrier(0); !ok {
@@ -210,7 +210,7 @@ func TestTrackerCountsMessagesOfTheConnection(t *testing.T) {
 
 // If a message is published while the client closes, two goroutines may report its end. The caller gets one result.
 func TestTrackerReportsEachResultOnce(t *testing.T) {
-	r := newMsgTracker(true, new(knownStreams))
+	r := trackerWithoutAPI(true)
 	var results []error
 	s := &trackedMsg{subject: "orders", done: func(err error) { results = append(results, err) }}
 	r.add(s)
@@ -224,7 +224,7 @@ func TestTrackerReportsEachResultOnce(t *testing.T) {
 // If a message was received while it is sent again, it counts as received, whatever the result of the second attempt
 // is.
 func TestReceivedIsNotFailed(t *testing.T) {
-	r := newMsgTracker(true, new(knownStreams))
+	r := trackerWithoutAPI(true)
 	told := 0
 	s := &trackedMsg{subject: "orders", sendNumber: 1, done: func(error) { told++ }}
 	r.add(s)
@@ -242,7 +242,7 @@ func TestReceivedIsNotFailed(t *testing.T) {
 // are not known. The next message then counts as received when the stream has acknowledged it, not when the broker has
 // confirmed it.
 func TestStreamIsKnownByItsAnswer(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	publish := func(taken int64) (received *bool) {
 		received = new(bool)
 		r.add(&trackedMsg{subject: "orders", sendNumber: taken, done: func(err error) { *received = err == nil }})
@@ -266,7 +266,7 @@ func TestStreamIsKnownByItsAnswer(t *testing.T) {
 
 // Events have a minimum distance, so the first retry can come before the report.
 func TestMessageIsReportedDuringItsRetry(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	m := &trackedMsg{subject: "orders", sendNumber: 1}
 	r.add(m)
 	r.noResponders(m.number, now)
@@ -275,4 +275,11 @@ func TestMessageIsReportedDuringItsRetry(t *testing.T) {
 	if len(groups) != 1 || !slices.Equal(groups[0], []*trackedMsg{m}) {
 		t.Errorf("reported %v, want the message", groups)
 	}
+}
+
+// trackerWithoutAPI returns a tracker that learns streams only from their answers.
+func trackerWithoutAPI(resends bool) msgTracker {
+	t := newMsgTracker(resends, new(knownStreams))
+	t.asked.hasNoAPI = true
+	return t
 }

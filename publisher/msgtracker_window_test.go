@@ -12,7 +12,7 @@ import (
 func TestBacklogKeepsTheWindow(t *testing.T) {
 	const all = 3 * maxInFlight
 	for _, tc := range []struct{ hasFailed, reconnects bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
-		now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+		now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 		r.streams.setListed(streamID{name: "S"}, []string{"orders"})
 		var inFlight []*trackedMsg
 		for n := range all {
@@ -52,7 +52,7 @@ func TestBacklogKeepsTheWindow(t *testing.T) {
 }
 
 func TestPlainMessagesLeaveTheWindow(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	r.awaitsStreams = true
 	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
 	for _, subject := range []string{"ticks", "orders"} {
@@ -75,7 +75,7 @@ func addConfirmed(r *msgTracker, subject string, n int, now time.Time) {
 }
 
 func TestFirstAckPutsEarlierMessagesIntoTheWindow(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	r.awaitsStreams = true
 	addConfirmed(&r, "orders", maxInFlight+1, now)
 	r.streamAnswered(1, &jsapi.Stored{Stream: "S", Seq: 1}, now)
@@ -85,7 +85,7 @@ func TestFirstAckPutsEarlierMessagesIntoTheWindow(t *testing.T) {
 }
 
 func TestLateFinalRefusalIsReportedOnce(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
 	addConfirmed(&r, "orders", 1, now)
 	addConfirmed(&r, "ticks", 1, now)
@@ -101,7 +101,7 @@ func TestLateFinalRefusalIsReportedOnce(t *testing.T) {
 }
 
 func TestOverdueMessageHidesNoOtherRefusal(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	r.streams.setListed(streamID{name: "S"}, []string{"orders"})
 	addConfirmed(&r, "bills", 1, now)
 	addConfirmed(&r, "orders", 1, now)
@@ -114,7 +114,7 @@ func TestOverdueMessageHidesNoOtherRefusal(t *testing.T) {
 }
 
 func TestAckWithoutASequenceKeepsTheRefusal(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	m := &trackedMsg{subject: "orders", sendNumber: 1}
 	r.add(m)
 	full := &jsapi.Error{Code: 503, ErrCode: 10077, Description: "maximum messages exceeded"}
@@ -128,7 +128,7 @@ func TestAckWithoutASequenceKeepsTheRefusal(t *testing.T) {
 }
 
 func TestReasonFollowsTheStream(t *testing.T) {
-	now, r, id := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams)), streamID{name: "S"}
+	now, r, id := time.Unix(1000, 0), trackerWithoutAPI(true), streamID{name: "S"}
 	r.streams.setListed(id, []string{"orders"})
 	r.add(&trackedMsg{subject: "orders", sendNumber: 1})
 	wantReason := func(want error) {
@@ -146,7 +146,7 @@ func TestReasonFollowsTheStream(t *testing.T) {
 }
 
 func TestRefusalShowsTheStream(t *testing.T) {
-	now, r := time.Unix(1000, 0), newMsgTracker(true, new(knownStreams))
+	now, r := time.Unix(1000, 0), trackerWithoutAPI(true)
 	r.add(&trackedMsg{subject: "orders", sendNumber: 1, done: func(error) {}})
 	r.streamAnswered(1, &jsapi.Stored{Stream: "S", Error: &jsapi.Error{Code: 429, ErrCode: 10167}}, now)
 	r.takeRetries(now.Add(minRetryWait), 1)

@@ -54,6 +54,10 @@ func (s *lateStream) serve(nc net.Conn) {
 			unconfirmed = nil
 		case op.Kind == wire.Sub:
 			sids[subject] = string(op.SID)
+		case op.Kind == wire.Pub && strings.Contains(string(op.Payload()), "plain"):
+			answer(string(op.Reply), `{"streams":[]}`)
+		case op.Kind == wire.Pub: // a lookup of names or subjects
+			answer(string(op.Reply), `{"streams":["ORDERS"],"config":{"subjects":["orders.*"]}}`)
 		case op.Kind != wire.HPub:
 		case subject == "plain":
 			unconfirmed = append(unconfirmed, string(op.Payload()))

@@ -13,7 +13,8 @@ import (
 // them counts.
 type repeatedRequest struct {
 	p         *Publisher
-	msg       *Msg
+	msg       *Msg            // only its subject and data are used
+	header    []byte          // the encoded header block, or nil
 	isForeign func(*Msg) bool // reports whether a reply is from a plain subscriber
 	receipt   *client.Receipt
 	reply     string // empty before the first attempt
@@ -50,11 +51,14 @@ func (r *repeatedRequest) mustSkip(a answer) bool { return a.msg != nil && r.isF
 func (r *repeatedRequest) request(ctx context.Context) (a answer, err error) {
 	p, m := r.p, r.msg
 	if r.reply == "" {
+		if err := checkSubject(m.Subject); err != nil {
+			return a, err
+		}
 		if r.reply, err = p.register(openRequest{subject: m.Subject, receipt: r.receipt, replies: r.answers}); err != nil {
 			return a, err
 		}
 	}
-	if _, err := p.send(ctx, m.Subject, r.reply, m.Header, m.Data, r.receipt); err != nil {
+	if _, err := p.enqueue(ctx, m.Subject, r.reply, r.header, m.Data, r.receipt); err != nil {
 		return a, err
 	}
 	attempt, cancel := p.client.WithAnswerTimeout(ctx, r.timeout)

@@ -1,0 +1,139 @@
+package publisher_test
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"vigil/internal/jsapi"
+	"vigil/internal/subject"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/wire"
+	"vigil/publisher"
+)
+
+// member is a server of a cluster with the stream ORDERS. Its fault begins faultAfter after its start.
+type member struct {
+	silentFor  time.Duration // JetStream does not answer for this long
+	listsNames bool          // meanwhile, it answers STREAM.NAMES, as the cluster's leader does
+	delay      time.Duration // of all answers of JetStream
+}
+
+const faultAfter = time.Second
+
+func (m member) serve(nc net.Conn, name string, faultAt time.Time) {
+	sids := map[string]string{}
+	answer := func(op *wire.Op, text string) {
+		var delay time.Duration
+		if since := time.Since(faultAt); since >= 0 {
+			delay = m.delay
+			if since < m.silentFor && !(m.listsNames && text == ordersNames) {
+				return
+			}
+		}
+		for filter, sid := range sids {
+			if reply := string(op.Reply); subject.Match(filter, reply) {
+				time.AfterFunc(delay, func() { fmt.Fprintf(nc, "MSG %s %s %d\r\n%s\r\n", reply, sid, len(text), text) })
+			}
+		}
+	}
+	obeyAs(nc, wire.InfoLine{ServerID: name, Cluster: "c", JetStream: true}, func(op *wire.Op) bool {
+		switch subj := string(op.Subject); {
+		case op.Kind == wire.Ping:
+			io.WriteString(nc, wire.PongLine)
+		case op.Kind == wire.Sub:
+			sids[subj] = string(op.SID)
+		case op.Kind != wire.Pub && op.Kind != wire.HPub:
+		case subj == jsapi.StreamNames:
+			answer(op, ordersNames)
+		case subj == jsapi.StreamInfoOf("ORDERS"):
+			answer(op, ordersInfo)
+		case strings.HasPrefix(subj, "orders."):
+			answer(op, ordersAck)
+		}
+		return true
+	})
+}
+
+// connectToMembers returns a publisher with Confirmed and NeedReceiver at the server own.
+func connectToMembers(t *testing.T, own, other member) (*publisher.Publisher, *eventlog.Log) {
+	n, faultAt := memnet.New(), time.Now().Add(faultAfter)
+	var conns sync.WaitGroup
+	t.Cleanup(conns.Wait)
+	for name, m := range map[string]member{"own": own, "other": other} {
+		l := testenv.MustGet[net.Listener](t)(n.Listen(name + ":4222"))
+		t.Cleanup(func() { l.Close() })
+		serveAll(l, &conns, func(nc net.Conn) { m.serve(nc, name, faultAt) })
+	}
+	events := new(eventlog.Log)
+	cfg := publisher.Config{Confirmed: true, NeedReceiver: true, Dial: n.DialContext, OnEvent: events.Add}
+	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), "own:4222,other:4222", cfg))
+	t.Cleanup(func() { pub.Close() })
+	return pub, events
+}
+
+func TestWritersLeaveOnlyACutOffServer(t *testing.T) {
+	electing, slow := member{silentFor: 9 * time.Second}, member{delay: 3 * time.Second}
+	for name, tc := range map[string]struct {
+		own, other member
+		losses     int64
+		within     time.Duration
+	}{
+		"cut off":        {member{silentFor: time.Hour}, member{}, 1, 6 * time.Second},
+		"cut-off leader": {member{silentFor: time.Hour, listsNames: true}, member{}, 1, 6 * time.Second},
+		"election":       {electing, electing, 0, 15 * time.Second},
+		"slow stream":    {slow, slow, 0, 4 * time.Second},
+	} {
+		for _, method := range []string{"Store", "Confirmed", "first message"} {
+			t.Run(name+"/"+method, func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
+					pub, events := connectToMembers(t, tc.own, tc.other)
+					if method != "first message" {
+						testenv.MustGet[publisher.Stored](t)(pub.Store(t.Context(), "orders.new", nil))
+					}
+					time.Sleep(faultAfter)
+
+					began := time.Now()
+					if method == "Store" {
+						testenv.MustGet[publisher.Stored](t)(pub.Store(withinAMinute(t), "orders.new", nil))
+					} else {
+						testenv.Must(t, pub.PublishSync(withinAMinute(t), "orders.new", nil))
+					}
+					took := time.Since(began)
+					time.Sleep(20 * time.Second)
+					_, isDeaf := pub.Status().Deaf()
+					if took > tc.within || pub.Stats().Losses != tc.losses || isDeaf {
+						t.Errorf("stored after %v; Deaf is %v; events:\n%s", took, isDeaf, events)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestPlainMessagesOutlastJetStream(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		down := member{silentFor: time.Hour}
+		pub, events := connectToMembers(t, down, down)
+		for _, step := range []struct{ after, within time.Duration }{
+			{faultAfter, 18 * time.Second}, {0, 10 * time.Millisecond}, {time.Minute, 3 * time.Second},
+		} {
+			time.Sleep(step.after)
+			began := time.Now()
+			testenv.Must(t, pub.PublishSync(withinAMinute(t), "ticks", nil))
+			if took := time.Since(began); took > step.within {
+				t.Errorf("%+v: took %v", step, took)
+			}
+		}
+		if !strings.Contains(events.String(), "counts as a receipt") {
+			t.Errorf("events:\n%s", events)
+		}
+	})
+}

@@ -1,0 +1,153 @@
+package publisher_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"vigil/auth"
+	"vigil/broker"
+	"vigil/broker/brokertest"
+	"vigil/internal/jsapi"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+const ordersNames = `{"total":1,"streams":["ORDERS"]}`
+
+// inTurn is for answerLater. It repeats the last answer.
+func inTurn(delay time.Duration, answers ...string) func(int64) (string, time.Duration) {
+	return func(n int64) (string, time.Duration) { return answers[min(int(n), len(answers))-1], delay }
+}
+
+func TestPongIsNoReceiptBeforeTheLookup(t *testing.T) {
+	for name, tc := range map[string]struct {
+		names []string
+		info  string
+		want  error
+	}{
+		"a stream":    {[]string{ordersNames}, ordersInfo, context.DeadlineExceeded},
+		"second page": {[]string{`{"total":2,"streams":["GONE"]}`, `{"total":2,"streams":["ORDERS"]}`}, ordersInfo, context.DeadlineExceeded},
+		"no stream":   {[]string{`{}`}, ordersInfo, nil},
+		"no_ack":      {[]string{ordersNames}, `{"config":{"subjects":["orders.>"],"no_ack":true}}`, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				answerLater(t, b, jsapi.StreamNames, inTurn(100*time.Millisecond, tc.names...))
+				answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, tc.info))
+				answerLater(t, b, jsapi.StreamInfoOf("GONE"), inTurn(0, `{"error":{"code":404,"err_code":10059}}`))
+				serve(t, b, "orders.new", func(*subscriber.Msg) {})
+				pub := connectTo(t, b, publisher.Config{Confirmed: true, NeedReceiver: true})
+				err := pub.PublishSync(withinAMinute(t), "orders.new", nil)
+				if !errors.Is(err, tc.want) {
+					t.Errorf("got %v, want %v", err, tc.want)
+				}
+			})
+		})
+	}
+}
+
+func TestCloseCountsAMessageThatAwaitsItsLookup(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		serve(t, b, ">", func(*subscriber.Msg) {})
+		pub := connectTo(t, b, publisher.Config{NeedReceiver: true, CloseTimeout: 100 * time.Millisecond})
+		testenv.Must(t, pub.Publish(t.Context(), "orders.new", nil))
+		err := pub.Close()
+		if left, ok := errors.AsType[*publisher.UnsentError](err); !ok || left.Unconfirmed.Messages != 1 {
+			t.Errorf("Close: %v", err)
+		}
+	})
+}
+
+func TestLookupContinuesOnTheNextConnection(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		answerLater(t, b, jsapi.StreamNames, inTurn(200*time.Millisecond, ordersNames))
+		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, ordersInfo))
+		copies := answerLater(t, b, "orders.new", inTurn(time.Second, "", "", ordersAck))
+		pub := connectTo(t, b, publisher.Config{Name: "checking", Confirmed: true, NeedReceiver: true})
+		time.AfterFunc(100*time.Millisecond, func() { b.Client("checking").Reset(t) })
+		testenv.Must(t, pub.PublishSync(withinAMinute(t), "orders.new", nil))
+		if copies.Load() != 3 {
+			t.Errorf("received after %d copies, but only the third gets an ack", copies.Load())
+		}
+	})
+}
+
+func TestMissingAPICostsOneShortWait(t *testing.T) {
+	for name, tc := range map[string]struct {
+		hasJetStream       bool
+		denied, subscribed string
+	}{
+		"no JetStream":         {false, "other", "ticks.*"},
+		"a subscriber to all":  {false, "other", ">"},
+		"no permission to ask": {true, "$JS.>", "ticks.*"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				const oneWay, count = 10 * time.Millisecond, 5
+				cfg := brokertest.Config{JetStream: tc.hasJetStream, User: "admin", Password: "x"}
+				cfg.Broker.Users = []broker.User{{Name: "admin", Proof: broker.Password("x")},
+					{Name: "joe", Proof: broker.Password("x"), Permissions: &broker.Permissions{Publish: broker.Subjects{Deny: []string{tc.denied}}}}}
+				b := brokertest.Start(t, cfg)
+				address := b.URL()[strings.LastIndexAny(b.URL(), "@/")+1:]
+				sub, err := subscriber.Connect(t.Context(), address, subscriber.Config{Dial: b.Dial, Auth: auth.Password("admin", "x")})
+				testenv.Must(t, err)
+				defer sub.Close()
+				_, err = sub.SubscribeFunc(tc.subscribed, func(*subscriber.Msg) {})
+				testenv.Must(t, errors.Join(err, sub.Flush(t.Context())))
+				var events eventlog.Log
+				pub, err := publisher.Connect(t.Context(), address, publisher.Config{Dial: b.Dial, Auth: auth.Password("joe", "x"), NeedReceiver: true, OnEvent: events.Add})
+				testenv.Must(t, err)
+				defer pub.Close()
+				b.Latency(t, oneWay)
+
+				limit := publisher.DefaultCloseTimeout
+				for n := range count {
+					began := time.Now()
+					testenv.Must(t, pub.PublishSync(t.Context(), fmt.Sprint("ticks.", n), nil))
+					if took := time.Since(began); took >= limit {
+						t.Errorf("message %d took %v", n, took)
+					}
+					limit = 4 * oneWay // a lookup would be a second round trip
+					time.Sleep(30 * time.Second)
+				}
+				if stats := pub.Stats(); len(events.All(publisher.EventServerError))+len(events.All(publisher.EventStoreDelayed)) > 0 || stats.OutMessages != count {
+					t.Errorf("%d messages; events:\n%s", stats.OutMessages, &events)
+				}
+				testenv.Must(t, pub.Drain(t.Context()))
+			})
+		})
+	}
+}
+
+func TestConfirmedIsDeafWhileItsStreamIsSilent(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		var isSilent atomic.Bool
+		serve(t, b, "orders.new", func(m *subscriber.Msg) {
+			if !isSilent.Load() {
+				_ = m.Respond(t.Context(), []byte(ordersAck))
+			}
+		})
+		pub := connectTo(t, b, publisher.Config{Confirmed: true, NeedReceiver: true})
+		testenv.MustGet[publisher.Stored](t)(pub.Store(t.Context(), "orders.new", nil))
+		for _, want := range []bool{true, true, true, false} {
+			isSilent.Store(want)
+			testenv.Must(t, pub.Publish(t.Context(), "orders.new", nil))
+			time.Sleep(4500 * time.Millisecond)
+			if _, isDeaf := pub.Status().Deaf(); isDeaf != want {
+				t.Errorf("Deaf is %v", isDeaf)
+			}
+		}
+	})
+}
