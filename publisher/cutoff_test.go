@@ -21,9 +21,10 @@ import (
 
 // member is a server of a cluster with the stream ORDERS. Its fault begins faultAfter after its start.
 type member struct {
-	silentFor  time.Duration // JetStream does not answer for this long
-	listsNames bool          // meanwhile, it answers STREAM.NAMES, as the cluster's leader does
-	delay      time.Duration // of all answers of JetStream
+	silentFor   time.Duration // JetStream does not answer for this long
+	listsNames  bool          // meanwhile, it answers STREAM.NAMES, as the cluster's leader does
+	isOldLeader bool          // it answers the API, but stores nothing, and its replicas are silent
+	delay       time.Duration // of all answers of JetStream
 }
 
 const faultAfter = time.Second
@@ -34,6 +35,12 @@ func (m member) serve(nc net.Conn, name string, faultAt time.Time) {
 		var delay time.Duration
 		if since := time.Since(faultAt); since >= 0 {
 			delay = m.delay
+			if m.isOldLeader && text == ordersAck {
+				return
+			}
+			if m.isOldLeader && text == ordersInfo {
+				text = fmt.Sprintf(`{"cluster":{"leader":"old","replicas":[{"active":%d},{"active":%[1]d}]}}`, since)
+			}
 			if since < m.silentFor && !(m.listsNames && text == ordersNames) {
 				return
 			}
@@ -86,10 +93,12 @@ func TestWritersLeaveOnlyACutOffServer(t *testing.T) {
 		losses     int64
 		within     time.Duration
 	}{
-		"cut off":        {member{silentFor: time.Hour}, member{}, 1, 6 * time.Second},
-		"cut-off leader": {member{silentFor: time.Hour, listsNames: true}, member{}, 1, 6 * time.Second},
-		"election":       {electing, electing, 0, 15 * time.Second},
-		"slow stream":    {slow, slow, 0, 4 * time.Second},
+		"cut off":              {member{silentFor: time.Hour}, member{}, 1, 6 * time.Second},
+		"cut-off leader":       {member{silentFor: time.Hour, listsNames: true}, member{}, 1, 6 * time.Second},
+		"election":             {electing, electing, 0, 15 * time.Second},
+		"election after a cut": {member{silentFor: 8 * time.Second}, member{isOldLeader: true}, 0, 15 * time.Second},
+		"slow stream":          {slow, slow, 0, 4 * time.Second},
+		"slow server":          {slow, member{}, 0, 4 * time.Second},
 	} {
 		for _, method := range []string{"Store", "Confirmed", "first message"} {
 			t.Run(name+"/"+method, func(t *testing.T) {
@@ -109,7 +118,11 @@ func TestWritersLeaveOnlyACutOffServer(t *testing.T) {
 					took := time.Since(began)
 					time.Sleep(20 * time.Second)
 					_, isDeaf := pub.Status().Deaf()
-					if took > tc.within || pub.Stats().Losses != tc.losses || isDeaf {
+					limit := tc.within
+					if method == "first message" && name == "cut off" { // the lookup first waits for an election
+						limit = 12 * time.Second
+					}
+					if took > limit || pub.Stats().Losses != tc.losses || isDeaf {
 						t.Errorf("stored after %v; Deaf is %v; events:\n%s", took, isDeaf, events)
 					}
 				})

@@ -58,3 +58,18 @@ func TestSplitMessage(t *testing.T) {
 		})
 	}
 }
+
+func TestEmptyIDIsReplaced(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		pub := connectToOrders(t, b, publisher.Config{})
+		received := make(chan publisher.Header, 1)
+		serve(t, b, "orders.new", func(m *subscriber.Msg) { received <- m.Header })
+		for _, header := range []publisher.Header{nil, {"Nats-Msg-Id": {""}}, {"Nats-Msg-Id": {""}, "A": {"b"}}} {
+			testenv.MustGet[publisher.Stored](t)(pub.StoreMsg(t.Context(), &publisher.Msg{Subject: "orders.new", Header: header}))
+			if got := <-received; got.Get("Nats-Msg-Id") == "" || got.Get("A") != header.Get("A") {
+				t.Errorf("%v was sent as %v", header, got)
+			}
+		}
+	})
+}

@@ -34,6 +34,10 @@ type streamFinder struct {
 // maxParallelInfos limits the requests for streams that wait for their answers at the same time.
 const maxParallelInfos = 32
 
+// compareNamesAfter is the time after which the client may move to a server because it answers STREAM.NAMES. Until the end
+// of an election, only an old leader that is cut off answers it. Messages to plain subscribers would be lost there.
+const compareNamesAfter = 8 * time.Second
+
 var (
 	errNoAPI        = errors.New("the server has no JetStream API for this user")
 	errLookupFailed = errors.New("JetStream does not answer whether a stream holds the subject; a confirmation by the server counts as a receipt; call EnsureStream or Store first")
@@ -75,7 +79,9 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 			cl.EmitOpen(Event{Kind: EventStoreDelayed, At: time.Now(), Subject: filter, Err: errLookupFailed})
 			return errLookupFailed
 		}
-		cl.JetStreamAway(f.p.domain.Address(failed.subject), failed.body, jsapi.IsServed)
+		if failed.subject != jsapi.StreamNames || time.Since(began) >= compareNamesAfter {
+			cl.JetStreamAway(f.p.domain.Address(failed.subject), failed.body, servedSince(began))
+		}
 		f.p.emitDelayed(filter, errLookupLate)
 		select {
 		case <-time.After(storeRetryWait):

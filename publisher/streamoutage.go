@@ -3,6 +3,7 @@ package publisher
 //vigil:pure
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -12,7 +13,8 @@ import (
 // streamOutage records the latest tracked message that could not reach its stream. The publisher's server may be cut off
 // from its cluster.
 type streamOutage struct {
-	subject  string // empty if the stream has answered since
+	subject  string    // empty if the stream has answered since
+	began    time.Time // of the first attempt that has failed
 	failedAt time.Time
 }
 
@@ -20,14 +22,17 @@ type streamOutage struct {
 const outageMemory = maxRetryWait + streamTimeout + time.Second
 
 // record is called with the result of each failed attempt.
-func (o *streamOutage) record(subject string, result error, now time.Time) {
+func (o *streamOutage) record(m *trackedMsg, result error, now time.Time) {
 	refusal, isRefusal := errors.AsType[*jsapi.Error](result)
-	switch {
-	case result == errNoStreamAnswer, result == errStreamAway, isRefusal && jsapi.IsTemporary(refusal):
-		*o = streamOutage{subject, now}
-	default:
-		o.end(subject)
+	isAway := result == errNoStreamAnswer || result == errStreamAway || isRefusal && jsapi.IsTemporary(refusal)
+	if !isAway {
+		o.end(m.subject)
+		return
 	}
+	if !o.isOn(now) {
+		o.began = cmp.Or(m.confirmedAt, now)
+	}
+	o.subject, o.failedAt = m.subject, now
 }
 
 // end is called if a message to subject has a result that shows no outage.
