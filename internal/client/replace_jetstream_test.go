@@ -61,3 +61,12 @@ func TestJetStreamAway(t *testing.T) {
 		})
 	}
 }
+
+func TestJetStreamAwayWhileClosing(t *testing.T) {
+	cl := &Client{core: &core{closing: true}}
+	cl.status.State = connection.StateConnected
+	cl.JetStreamAway("info", nil, nil)
+	if since := cl.awaySince(); !since.IsZero() {
+		t.Errorf("away since %v", since)
+	}
+}
