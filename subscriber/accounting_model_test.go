@@ -79,6 +79,9 @@ func newSchedule(w *world, random *rand.Rand) *schedule {
 	if random.IntN(8) == 0 {
 		s.changes = append(s.changes, w.createAgain)
 	}
+	if random.IntN(2) == 0 {
+		s.changes = append(s.changes, someOf(random, s.dropDelivery, s.delayDelivery, s.addSecondReader)...)
+	}
 	s.pauses = oneOf(random,
 		[]time.Duration{0, 0, 0, 100 * time.Millisecond}, // steps come before the reader has reported
 		[]time.Duration{0, 0, 0, 0, 300 * time.Millisecond, time.Second, 3 * time.Second, 7 * time.Second},
@@ -100,7 +103,14 @@ func (s *schedule) run() {
 	for range s.random.IntN(3) {
 		oneOf(s.random, s.publish, s.publish, s.purge, s.deleteOne)()
 	}
+	if s.random.IntN(5) == 0 {
+		s.w.beforeConsumer = func() {
+			s.publish()
+			oneOf(s.random, s.pause, s.purge, s.deleteOne)()
+		}
+	}
 	s.start()
+	s.w.beforeConsumer = nil
 	for range 2 + s.random.IntN(5) {
 		s.changeStream(s.random.IntN(2))
 		var active []hindrance
@@ -133,6 +143,21 @@ func (s *schedule) publish() {
 func (s *schedule) purge() { s.w.purge(oneOf(s.random, "", "s.a", "s.b"), oneOf(s.random, 0, 0, 2)) }
 
 func (s *schedule) deleteOne() { s.w.deleteOne(s.random.IntN(6)) }
+
+func (s *schedule) dropDelivery() {
+	s.w.delayDelivery(s.random.IntN(4), never)
+	s.publish()
+}
+
+func (s *schedule) delayDelivery() {
+	s.w.delayDelivery(s.random.IntN(4), oneOf(s.random, 100*time.Millisecond, 6*time.Second))
+	s.publish()
+}
+
+func (s *schedule) addSecondReader() {
+	s.w.addSecondReader(1 + s.random.IntN(2))
+	s.publish()
+}
 
 func (s *schedule) start() {
 	if s.w.run == nil {

@@ -72,11 +72,12 @@ const (
 // world takes the steps of a schedule at a broker, and records them for the rules.
 type world struct {
 	setup
-	t          *testing.T
-	path       *slowPath
-	began      time.Time
-	startsHeld bool         // the handler of a new run blocks
-	requests   atomic.Int64 // the reader's API requests, without pull requests
+	t              *testing.T
+	path           *slowPath
+	began          time.Time
+	startsHeld     bool         // the handler of a new run blocks
+	beforeConsumer func()       // if set, a new run subscribes without a connection, and has none during this call
+	requests       atomic.Int64 // the reader's API requests, without pull requests
 
 	// mu guards the following fields, and the readings. The test's goroutine changes the others only
 	// with mu, and may read them without it.
@@ -87,6 +88,8 @@ type world struct {
 	readings []*reading
 	run      *liveRun // nil between runs
 	history  []string
+
+	hasRouteFaults bool
 }
 
 // liveRun is the program that reads.
@@ -102,6 +105,7 @@ type liveRun struct {
 func newWorld(t *testing.T, p *slowPath, s setup) *world {
 	w := &world{setup: s, t: t, path: p, began: time.Now(), link: linkUp}
 	p.delay = s.delay
+	p.route = new(route)
 	w.replaceStream()
 	w.note("%v", s)
 	t.Cleanup(func() {
@@ -273,11 +277,35 @@ func (w *world) setLink(link linkState) {
 	time.Sleep(stepTime)
 }
 
+// delayDelivery delays or drops the delivery that follows this number of others.
+func (w *world) delayDelivery(after int, delay time.Duration) {
+	w.note("delay a delivery by %v, after %d others", delay, after)
+	w.disturbDeliveries()
+	w.path.route.delayOne(after, delay)
+}
+
+// addSecondReader requests messages from the durable consumer, and never acks them.
+func (w *world) addSecondReader(batch int) {
+	w.note("a second reader requests %d messages", batch)
+	w.disturbDeliveries()
+	w.path.takeWithoutAck(w.t, batch)
+	time.Sleep(stepTime)
+}
+
+func (w *world) disturbDeliveries() {
+	w.locked(func() {
+		w.hasRouteFaults = true
+		if w.run != nil {
+			w.run.isCalm = false
+		}
+	})
+}
+
 // start starts a run. It continues the last reading if the broker has a durable consumer.
 func (w *world) start(from startPoint) {
 	continues := w.isDurable && w.hasDurable()
 	r := &liveRun{run: &run{firstID: w.firstID, disturbedAt: -1, endingAt: never, endedAt: never}}
-	r.isCalm = !continues && from == fromNow && w.delay == 0 && !w.startsHeld
+	r.isCalm = !continues && from == fromNow && w.delay == 0 && !w.startsHeld && !w.hasRouteFaults
 	if w.startsHeld {
 		r.gate = make(chan struct{})
 	}
@@ -297,9 +325,18 @@ func (w *world) start(from startPoint) {
 		OnEvent: func(e subscriber.Event) { w.recordEvent(r, e) },
 		Dial:    func(ctx context.Context, network, address string) (net.Conn, error) { return w.dial(ctx, r) },
 	})
+	if w.beforeConsumer != nil {
+		w.setLink(linkCut)
+	}
 	handler := func(m *subscriber.Msg) { w.handle(r, m) }
 	_, err := r.sub.SubscribeFunc(w.subject, handler, w.replayOption(from), subscriber.MaxPending(w.window, 1<<20))
 	testenv.Must(w.t, err)
+	if w.beforeConsumer != nil {
+		time.Sleep(stepTime)
+		w.beforeConsumer()
+		w.setLink(linkUp)
+		time.Sleep(3 * time.Second)
+	}
 	if w.isDurable && !continues && log.creations.Load() != 1 {
 		w.t.Error("the log does not have the creation of the consumer")
 	}

@@ -28,13 +28,14 @@ func (c *streamChecks) reclaimLost(ctx context.Context) {
 	_ = r.api.PublishAll(ackNak, naks...)
 }
 
-// checkBacklog ends the wait for a backlog that a durable consumer no longer has. Other programs
-// have received it, or the stream has dropped it. An idle heartbeat does not show that: the
-// consumer also sends one while it waits for an ack.
+// checkBacklog ends the wait for a backlog or missing deliveries that a durable consumer no longer
+// has. Other programs have received them, or the stream has dropped them. An idle heartbeat does not
+// show that: the consumer also sends one while it waits for an ack.
 func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller) {
 	r := c.replay
 	r.mu.Lock()
-	isWaiting := r.cursor.catchUp.phase == awaitsBacklog && len(r.cursor.unacked.unhandled) == 0
+	lacksSome := r.cursor.catchUp.phase == awaitsBacklog || r.cursor.missing.size > 0
+	isWaiting := lacksSome && len(r.cursor.unacked.unhandled) == 0
 	r.mu.Unlock()
 	if !r.opts.isDurable || !isWaiting {
 		return
@@ -45,7 +46,8 @@ func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.cursor.hasAllOf(consumer) {
+	r.cursor.endMissing(consumer)
+	if r.cursor.catchUp.phase == awaitsBacklog && r.cursor.hasAllOf(consumer) {
 		now := time.Now()
 		r.cursor.follow(consumer.Delivered, now)
 		r.cursor.endBacklog(now)

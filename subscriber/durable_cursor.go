@@ -90,3 +90,31 @@ func (c *cursor) takeNaks() []string {
 
 // dropNaks is called if another program may have the messages that we have released.
 func (c *cursor) dropNaks() { c.unacked.toNak = nil }
+
+// recordMissing is called before the position moves over deliveries that did not reach us. If acks
+// remove messages, the stream cannot show whether one of those was lost.
+func (c *cursor) recordMissing(to uint64) {
+	if from := c.ledger.position + 1; from <= to && c.keepsAcked {
+		c.missing.join(gap{from, to, to - from + 1, mayBeUnseen})
+	}
+}
+
+// checkMissing opens a gap for the missing deliveries that will not come again. The stream has
+// removed them, unless another program has acked them. We cannot see those acks, so a shared consumer
+// gets no gap.
+func (c *cursor) checkMissing(finishedTo uint64, isShared bool) {
+	from := max(c.missing.from, c.lastAdmitted.seq+1)
+	to := min(c.missing.to, finishedTo)
+	if from <= to && !isShared {
+		c.ledger.addOpen(gap{from, to, to - from + 1, mayBeUnseen})
+	}
+}
+
+// endMissing does the same for a reader that has no later message.
+func (c *cursor) endMissing(consumer *jsapi.Consumer) {
+	isShared := consumer.Requests > 1
+	if c.unacked.early == 0 && (isShared || consumer.FinishedTo() >= c.missing.to) {
+		c.checkMissing(c.missing.to, isShared)
+		c.missing = gap{}
+	}
+}

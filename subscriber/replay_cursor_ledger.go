@@ -59,7 +59,7 @@ func (c *cursor) kindOfGap(to, unseen uint64, now time.Time) gapKind {
 	case unseen == 0 && !c.isWhole && c.readiness.covers(from, now):
 		return noneOfOurs // after a delivery to another program, the consumer may have waited for its ack
 	case unseen > 0 && !needsProof && (c.isWhole && to-from <= unseen || !c.keepsAcked):
-		return noneOfOurs // other programs have probably received them; if not, skipBefore opens a gap
+		return noneOfOurs // other programs have probably received them; if not, checkMissing opens a gap
 	case unseen > 0:
 		return mayBeUnseen
 	case !c.needsEvidence(from):

@@ -331,6 +331,8 @@ func (a *announcements) announce(pending uint64, serverNow int64) (lost uint64) 
 
 // briefDelay is how long a message may wait in the stream although its reader keeps up, in
 // addition to the time on the link. A removal within this time looks like traffic on other subjects.
+// So can that of a message which the server never announces as pending: in a paused consumer, a work
+// queue or an interest stream.
 const briefDelay = 20 * time.Millisecond
 
 // readiness knows which sequences were stored while the consumer would have delivered a message at
