@@ -13,8 +13,9 @@ import (
 
 // orderModel is a consumer, and a reader that gets some of its deliveries and states, in any order.
 type orderModel struct {
-	random *rand.Rand
-	now    time.Time
+	random     *rand.Rand
+	now        time.Time
+	faultEvery int
 
 	delivered, floor jsapi.Position
 	unacked          map[uint64]uint64 // the number of the first delivery, by sequence
@@ -32,7 +33,7 @@ func (m *orderModel) state() *jsapi.Consumer {
 
 // send drops an arrival, delays it, or makes it at once.
 func (m *orderModel) send(arrive func()) {
-	switch m.random.IntN(6) {
+	switch m.random.IntN(m.faultEvery) {
 	case 0:
 	case 1:
 		m.inFlight = append(m.inFlight, arrive)
@@ -43,8 +44,9 @@ func (m *orderModel) send(arrive func()) {
 
 func (m *orderModel) arriveLate() {
 	if len(m.inFlight) > 0 {
-		m.inFlight[0]()
-		m.inFlight = m.inFlight[1:]
+		i := m.random.IntN(len(m.inFlight))
+		m.inFlight[i]()
+		m.inFlight = slices.Delete(m.inFlight, i, i+1)
 	}
 }
 
@@ -110,7 +112,7 @@ func (m *orderModel) raise() {
 func TestOrderPassesNoMissingMessage(t *testing.T) {
 	for seed := range testenv.Pick(2000, 20_000, 500_000) {
 		m := &orderModel{random: rand.New(rand.NewPCG(uint64(seed), 0)), now: time.Unix(1, 0),
-			unacked: map[uint64]uint64{}, held: map[uint64]bool{}, limit: 1}
+			unacked: map[uint64]uint64{}, held: map[uint64]bool{}, limit: 1, faultEvery: 3 + seed%4}
 		m.order = orderAt(m.state())
 		steps := []func(){m.deliverNew, m.deliverNew, m.withUnacked(m.deliver), m.withUnacked(m.finish),
 			m.withUnacked(m.finish), m.requestState, m.requestState, m.arriveLate, m.share, m.raise}
