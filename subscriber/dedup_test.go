@@ -68,3 +68,18 @@ func TestRepeatsAgainstAModel(t *testing.T) {
 		}
 	}
 }
+
+func TestPartsOfASplitMessageAreNoRepeats(t *testing.T) {
+	const generated = "01234567-89ab-8cde-8000-000001234567"
+	r := newRecentIDs(options{dropRepeats: true, maxIDs: 10, idWindow: time.Minute})
+	for _, step := range []struct {
+		id, data string
+		want     bool
+	}{{generated, "a", false}, {generated, "b", false}, {generated, "a", true}, {"7", "a", false}, {"7", "b", true}} {
+		key := r.keyOf([]byte(step.id), []byte("items"), []byte(step.data))
+		isRepeat := r.checkAndAdd(key, time.Time{})
+		if isRepeat != step.want {
+			t.Errorf("%+v: got %v", step, isRepeat)
+		}
+	}
+}
