@@ -88,8 +88,8 @@ type Status struct {
 	Protection    Protection
 	ProtectionErr error
 
-	// JetStreamAway is the time since which the server answers, but Replay or Store cannot reach JetStream through it. It
-	// is zero otherwise, and while there is no connection.
+	// JetStreamAway is the time since which the server answers, but Replay, Store or NeedReceiver cannot reach JetStream
+	// through it. It is zero otherwise, and while there is no connection.
 	JetStreamAway time.Time
 }
 

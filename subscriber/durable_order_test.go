@@ -110,7 +110,7 @@ func (m *orderModel) raise() {
 }
 
 func TestOrderPassesNoMissingMessage(t *testing.T) {
-	for seed := range testenv.Pick(2000, 20_000, 500_000) {
+	for seed := range testenv.Pick(5000, 20_000, 500_000) {
 		m := &orderModel{random: rand.New(rand.NewPCG(uint64(seed), 0)), now: time.Unix(1, 0),
 			unacked: map[uint64]uint64{}, held: map[uint64]bool{}, limit: 1, faultEvery: 3 + seed%4}
 		m.order = orderAt(m.state())
