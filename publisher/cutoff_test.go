@@ -150,3 +150,28 @@ func TestPlainMessagesOutlastJetStream(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstStoreLeavesACutOffLeader(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		pub, events := connectToMembers(t, member{silentFor: time.Hour, listsNames: true}, member{})
+		time.Sleep(faultAfter)
+		began := time.Now()
+		testenv.MustGet[publisher.Stored](t)(pub.Store(withinAMinute(t), "orders.new", nil))
+		if took := time.Since(began); took > 6*time.Second {
+			t.Errorf("stored after %v; events:\n%s", took, events)
+		}
+	})
+}
+
+func TestPongIsNoReceiptForANamedStream(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		leaderless := member{silentFor: 40 * time.Second, listsNames: true}
+		pub, events := connectToMembers(t, leaderless, leaderless)
+		time.Sleep(faultAfter)
+		began := time.Now()
+		testenv.Must(t, pub.PublishSync(withinAMinute(t), "orders.new", nil))
+		if took := time.Since(began); took < leaderless.silentFor {
+			t.Errorf("received after %v; events:\n%s", took, events)
+		}
+	})
+}

@@ -1,12 +1,12 @@
 package publisher
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -56,7 +56,9 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 		failed, err := f.listStreams(filter)
 		refusal, isRefusal := errors.AsType[*jsapi.Error](err)
 		_, isInterrupted := errors.AsType[*InterruptedError](err)
-		isAway := isRefusal && jsapi.IsTemporary(refusal) || errors.Is(err, client.ErrOverdue) && cl.HasJetStream()
+		isNamed := failed.stream != "" // so there is an API, even if it is that of another server
+		isAway := isRefusal && jsapi.IsTemporary(refusal) || errors.Is(err, client.ErrOverdue) && (isNamed || cl.HasJetStream())
+		isLast := f.hasGivenUp || !cl.HasPeers() || time.Since(began) >= electionTime
 		switch {
 		case err == nil:
 			if attempt > 0 {
@@ -72,14 +74,17 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 			return errNoAPI
 		case !isNeeded():
 			return errLookupEnded
+		case isLast && isNamed && !strings.HasSuffix(filter, ">"): // the stream is silent, but holds this subject
+			f.p.streams.addListed(f.p.namedStream(failed.stream), filter)
+			return nil
 		case f.hasGivenUp:
 			return errLookupFailed
-		case !cl.HasPeers() || time.Since(began) >= electionTime:
+		case isLast:
 			f.hasGivenUp = true
 			cl.EmitOpen(Event{Kind: EventStoreDelayed, At: time.Now(), Subject: filter, Err: errLookupFailed})
 			return errLookupFailed
 		}
-		if failed.subject != jsapi.StreamNames || time.Since(began) >= compareNamesAfter {
+		if isNamed || time.Since(began) >= compareNamesAfter {
 			cl.JetStreamAway(f.p.domain.Address(failed.subject), failed.body, servedSince(began))
 		}
 		f.p.emitDelayed(filter, errLookupLate)
@@ -94,6 +99,7 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 type apiRequest struct {
 	subject string
 	body    []byte
+	stream  string // empty for STREAM.NAMES
 }
 
 // listStreams makes one attempt for find. It does not use STREAM.LIST, which fewer users may request.
@@ -110,7 +116,7 @@ func (f *streamFinder) listStreams(filter string) (failed apiRequest, err error)
 			err = jsapi.Decode(data, &page)
 		}
 		if err != nil {
-			return apiRequest{jsapi.StreamNames, body}, err
+			return apiRequest{subject: jsapi.StreamNames, body: body}, err
 		}
 		names = append(names, page.Streams...)
 		if len(page.Streams) == 0 || len(names) >= page.Total {
@@ -119,7 +125,8 @@ func (f *streamFinder) listStreams(filter string) (failed apiRequest, err error)
 	}
 }
 
-// addStreams calls addStream for each name, until one fails.
+// addStreams calls addStream for each name, and returns the first failure. A silent stream must not hide the others, so it
+// stops only if a whole batch fails.
 func (f *streamFinder) addStreams(names []string) (failed apiRequest, err error) {
 	for batch := range slices.Chunk(names, maxParallelInfos) {
 		errs := make([]error, len(batch))
@@ -128,13 +135,16 @@ func (f *streamFinder) addStreams(names []string) (failed apiRequest, err error)
 			calls.Go(func() { errs[i] = f.addStream(name) })
 		}
 		calls.Wait()
-		for i, err := range errs {
-			if err != nil {
-				return apiRequest{subject: jsapi.StreamInfoOf(batch[i])}, err
+		for i, name := range batch {
+			if err == nil && errs[i] != nil {
+				failed, err = apiRequest{subject: jsapi.StreamInfoOf(name), stream: name}, errs[i]
 			}
 		}
+		if !slices.Contains(errs, nil) {
+			break
+		}
 	}
-	return apiRequest{}, nil
+	return failed, err
 }
 
 // addStream requests and records the subjects of a stream. It skips a stream that the user may not see, and one that
@@ -150,18 +160,9 @@ func (f *streamFinder) addStream(name string) error {
 	if err != nil {
 		return err
 	}
-	var stream struct {
-		Config struct {
-			Subjects []string `json:"subjects"`
-			NoAck    bool     `json:"no_ack"`
-		} `json:"config"`
-	}
-	err = jsapi.Decode(data, &stream)
-	if refusal, ok := errors.AsType[*jsapi.Error](err); ok && !jsapi.IsTemporary(refusal) { // for example, it was deleted
+	err = f.p.recordInfo(f.p.namedStream(name), data)
+	if refusal, ok := errors.AsType[*jsapi.Error](err); ok && !jsapi.IsTemporary(refusal) {
 		return nil
-	}
-	if err == nil && !stream.Config.NoAck {
-		f.p.streams.setListed(streamID{cmp.Or(f.p.domain, f.p.serverDomain()), name}, stream.Config.Subjects)
 	}
 	return err
 }

@@ -151,3 +151,23 @@ func TestConfirmedIsDeafWhileItsStreamIsSilent(t *testing.T) {
 		}
 	})
 }
+
+func TestSilentStreamHidesNoOther(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		names := `{"streams":["SILENT",` + strings.Repeat(`"OTHER",`, 100) + `"ORDERS"]}`
+		answerLater(t, b, jsapi.StreamNames, inTurn(0, names))
+		answerLater(t, b, jsapi.StreamInfoOf("OTHER"), inTurn(0, `{}`))
+		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, ordersInfo))
+		serve(t, b, jsapi.StreamInfoOf("SILENT"), func(*subscriber.Msg) {})
+		serve(t, b, "*.*", func(*subscriber.Msg) {})
+		pub := connectTo(t, b, publisher.Config{Confirmed: true, NeedReceiver: true})
+		for n := range 20 { // so the lookup has a wildcard
+			testenv.Must(t, pub.Publish(t.Context(), fmt.Sprint("ticks.", n), nil))
+		}
+		err := pub.PublishSync(withinAMinute(t), "orders.new", nil)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v without an ack", err)
+		}
+	})
+}
