@@ -137,6 +137,7 @@ func TestPlainMessagesOutlastJetStream(t *testing.T) {
 		pub, events := connectToMembers(t, down, down)
 		for _, step := range []struct{ after, within time.Duration }{
 			{faultAfter, 18 * time.Second}, {0, 10 * time.Millisecond}, {time.Minute, 3 * time.Second},
+			{time.Minute, 10 * time.Millisecond}, // the API has never answered
 		} {
 			time.Sleep(step.after)
 			began := time.Now()

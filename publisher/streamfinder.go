@@ -22,7 +22,9 @@ type streamFinder struct {
 	p      *Publisher
 	prefix string // start of the reply subjects
 
-	hasGivenUp bool // the latest lookup has ended with errLookupFailed; only find uses it
+	// Used only by the goroutine in find.
+	hasGivenUp  bool // the latest lookup has ended with errLookupFailed
+	hasAnswered bool // STREAM.NAMES has had an answer, even if it was an error
 
 	mu sync.Mutex
 
@@ -77,6 +79,8 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 		case isLast && isNamed && !strings.HasSuffix(filter, ">"): // the stream is silent, but holds this subject
 			f.p.streams.addListed(f.p.namedStream(failed.stream), filter)
 			return nil
+		case f.hasGivenUp && !f.hasAnswered: // nats-server never answers an account with leaf nodes and no JetStream
+			return errNoAPI
 		case f.hasGivenUp:
 			return errLookupFailed
 		case isLast:
@@ -113,6 +117,7 @@ func (f *streamFinder) listStreams(filter string) (failed apiRequest, err error)
 		}
 		data, err := f.request(jsapi.StreamNames, body)
 		if err == nil {
+			f.hasAnswered = true
 			err = jsapi.Decode(data, &page)
 		}
 		if err != nil {
