@@ -89,7 +89,7 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 			return errLookupFailed
 		}
 		if isNamed || time.Since(began) >= compareNamesAfter {
-			cl.JetStreamAway(f.p.domain.Address(failed.subject), failed.body, servedSince(began))
+			cl.JetStreamAway(f.p.domain.Address(failed.subject), failed.body, jsapi.ServedSince(began))
 		}
 		f.p.emitDelayed(filter, errLookupLate)
 		select {
