@@ -55,14 +55,14 @@ func (l *readLoop) requestProof() {
 func (r *replay) handleProof(op *wire.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	consumer := r.api.ParseState(op, r.health.generation)
+	consumer, requestedAt := r.api.ParseState(op, r.health.generation)
 	if consumer == nil || r.health.hasEnded {
 		return
 	}
 	r.proof.isAnswered = true
-	r.cursor.handleProof(consumer, r.proof.requestedAt)
+	r.cursor.handleProof(consumer, requestedAt)
 	r.admitLocked(arrival{})
-	if r.proof.hasLasted(recountAfter, r.proof.requestedAt) {
+	if r.proof.hasLasted(recountAfter, requestedAt) {
 		r.cursor.recount(consumer)
 	}
 	signal(r.wake)
