@@ -9,6 +9,7 @@ import (
 
 	"vigil/internal/jsapi"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/wire"
 )
 
 // orderModel is a consumer, and a reader that gets some of its deliveries and states, in any order.
@@ -123,6 +124,30 @@ func TestOrderPassesNoMissingMessage(t *testing.T) {
 					t.Fatalf("seed %d, step %d: message %d is missing, but the order is %+v", seed, step, seq, m.order)
 				}
 			}
+		}
+	}
+}
+
+// The run handles the messages up to 1000. Then its consumer is reset, or its stream is replaced.
+func TestMessageBeforeANewPositionIsNotAckedUnread(t *testing.T) {
+	for _, tc := range []struct{ start, position, unread uint64 }{{999, 500, 400}, {999, 1000, 900}, {0, 500, 400}} {
+		var c cursor
+		handleAfter := func(position, n uint64) {
+			at := jsapi.Position{Stream: position}
+			c.order = orderAt(&jsapi.Consumer{Delivered: at, AckFloor: at})
+			for seq := position + 1; seq <= position+n; seq++ {
+				id := storedID{seq: seq}
+				c.unacked.add(&jsapi.Delivery{StreamSeq: seq}, "ack")
+				c.admitNext(arrival{id, new(wire.Op)}, false)
+				c.beginMessage(id)
+				c.finishMessage()
+			}
+		}
+		handleAfter(tc.start, 1000-tc.start)
+		c.forgetUnacked()
+		handleAfter(tc.position, 5*maxPrefetch)
+		if c.unacked.wasHandled(storedID{seq: tc.unread}) || !c.unacked.wasHandled(storedID{seq: 1001}) {
+			t.Errorf("from %d, all after %d count as handled", tc.position, c.unacked.ownAfter)
 		}
 	}
 }

@@ -235,3 +235,32 @@ func TestWorkersRefuseAConsumerThatDurableHasRaised(t *testing.T) {
 		}
 	})
 }
+
+func TestLargeEarlyMessagesAreNotDropped(t *testing.T) {
+	for _, size := range []int{4000, 30_000} {
+		onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+			var log passLog
+			r := p.prefetcher(t, &log, subscriber.MaxPending(1000, 10_000))
+			p.route.delayOne(0, never)
+			p.fillPairs(t, 20, size)
+			time.Sleep(30 * time.Second)
+			log.expect(t, 1, evenUpTo(80)...)
+			testenv.Must(t, r.Report().ReplayErr)
+		})
+	}
+}
+
+func TestDrainWithEarlyMessages(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		var log passLog
+		r := p.prefetcher(t, &log)
+		p.route.delayOne(0, never)
+		p.fillPairs(t, 10, 1)
+		time.Sleep(time.Second)
+		testenv.Must(t, r.Drain(t.Context()))
+		log.expect(t, 1, evenUpTo(40)...)
+		p.program(t, log.handler(taking(t, 0)), asDurable)
+		time.Sleep(6 * time.Second)
+		log.expect(t, 1, evenUpTo(60)...)
+	})
+}
