@@ -43,6 +43,7 @@ func TestRecordsOfSecondLineEvents(t *testing.T) {
 		`"queue_groups_at_risk":true`:  {Kind: subscriber.EventResumed, QueueGroupsAtRisk: true},
 		`"publishers_at_risk":true`:    {Kind: subscriber.EventResumed, PublishersAtRisk: true},
 		`publishers at the old server`: {Kind: subscriber.EventResumed, PublishersAtRisk: true},
+		`"may_count_others":true`:      {Kind: subscriber.EventCaughtUp, MayCountOthers: true},
 		`"dropped":3`:                  {Kind: subscriber.EventLinesDiffer, Dropped: connection.Tally{Messages: 3}},
 		`"deaf_from":"1970-01-01T00:00:01Z","deaf_to":"1970-01-01T00:00:02Z"`: {
 			Kind: subscriber.EventLinesDiffer, DeafFrom: time.Unix(1, 0).UTC(), DeafTo: time.Unix(2, 0).UTC()},
