@@ -9,6 +9,7 @@ type durableCursor struct {
 	unacked      unackedMsgs
 	order        order
 	reclaim      reclaim
+	earlyEnds    earlyEnds
 	lastAdmitted storedID // the last message that has entered the queue
 	missing      gap      // the sequences of deliveries that may be lost, until the queue passes them
 }

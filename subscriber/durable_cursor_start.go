@@ -148,5 +148,6 @@ func (c *cursor) durableStarted(consumer *jsapi.Consumer, isForeign bool) (acksT
 		clearForgotten(c.unacked.unhandled, consumer)
 	}
 	c.order = orderAt(consumer)
+	c.earlyEnds = earlyEnds{}
 	return acksToRepeat
 }

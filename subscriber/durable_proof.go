@@ -10,12 +10,13 @@ import (
 
 // admitLocked passes messages to the queue, as far as the order allows. Only the connection's
 // reader may call it.
-func (r *replay) admitLocked(a arrival) {
+func (r *replay) admitLocked(a arrival, now time.Time) {
 	for {
 		op := r.cursor.admitNext(a, r.prefetch.isForeign)
 		if op == nil {
 			return
 		}
+		r.cursor.applyEarlyEnds(now)
 		r.sub.collect(op, false)
 		r.blocked = nil
 	}
@@ -23,7 +24,7 @@ func (r *replay) admitLocked(a arrival) {
 
 // offerLocked queues a delivery that the cursor has recorded, or keeps it as an early message.
 func (r *replay) offerLocked(a arrival) {
-	r.admitLocked(a)
+	r.admitLocked(a, r.readAt)
 	if r.cursor.unacked.early > 0 {
 		_, queued, _ := r.sub.queue.size()
 		r.cursor.keepEarly(a, r.sub.opts.maxBytes-queued)
@@ -61,7 +62,7 @@ func (r *replay) handleProof(op *wire.Op) {
 	}
 	r.proof.isAnswered = true
 	r.cursor.handleProof(consumer, requestedAt)
-	r.admitLocked(arrival{})
+	r.admitLocked(arrival{}, time.Now())
 	if r.proof.hasLasted(recountAfter, requestedAt) {
 		r.cursor.recount(consumer)
 	}

@@ -264,3 +264,32 @@ func TestDrainWithEarlyMessages(t *testing.T) {
 		log.expect(t, 1, evenUpTo(60)...)
 	})
 }
+
+// In a cluster, a new message can come before those that were lost with the connection.
+func TestEarlyMessageDoesNotEndTheCatchUp(t *testing.T) {
+	const lost = 42
+	for want, removed := range map[string][]uint64{"no message was missed": nil, "unknown": {lost}} {
+		t.Run(want, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				var log passLog
+				r := p.prefetcher(t, &log)
+				p.route.delayOne(0, never)
+				p.fillPairs(t, 1, 1)
+				time.Sleep(time.Millisecond)
+				p.route.setEdit(replacing(`"max_ack_pending":256`, `"max_ack_pending":  1`)) // so the limit stays raised
+				testenv.Must(t, r.conn.Load().Close())
+				r.events.Next(t, subscriber.EventResumed)
+				time.Sleep(100 * time.Millisecond)
+				p.fillPairs(t, 1, 1)
+				time.Sleep(2 * time.Second)
+				r.expectNoReport(t)
+				for _, seq := range removed {
+					p.api(t, "STREAM.MSG.DELETE.S", map[string]uint64{"seq": seq})
+				}
+				time.Sleep(5 * time.Second)
+				log.expect(t, 1, evenUpTo(44, removed...)...)
+				r.expectReport(t, want)
+			})
+		})
+	}
+}

@@ -114,9 +114,6 @@ func (c *cursor) recordDelivery(d *jsapi.Delivery, unseen uint64, now time.Time)
 	if needsEvidence && d.Times == 1 {
 		c.ledger.addProof(c.announced.arrive(d, c.clock.at(now)))
 	}
-	if isAhead && d.Times == 1 { // the consumer repeats older messages first
-		c.ledger.endRedeliveries()
-	}
 	if !c.isWhole {
 		c.readiness.resume(now)
 		c.readiness.delay(c.clock.storedAt(d, now))
@@ -194,6 +191,7 @@ func (c *cursor) endBacklog(now time.Time) {
 // handleLoss is called when the connection is lost. An EventCaughtUp will follow.
 func (c *cursor) handleLoss(now time.Time) {
 	c.catchUp.begin(lostConnection)
+	c.earlyEnds = earlyEnds{}
 	c.readiness.interrupt(now)
 	c.nextCheckAt = time.Time{}
 }
