@@ -22,6 +22,8 @@ const (
 type jobs struct {
 	open  map[storedID]string // the ack subjects of the jobs that were received and not finished
 	acked []sentAck           // the latest ones; the server may not have stored them
+	// overdue has the jobs that were handed on after JobTimeout, and still occupy a handler.
+	overdue []*unackedMsg
 
 	maxAckedSeq     uint64    // no ack in acked has a higher sequence
 	consumerCreated time.Time // identifies the consumer of these jobs
@@ -43,8 +45,10 @@ func (j *jobs) add(id storedID, ackSubject string) (isNew bool) {
 }
 
 func (j *jobs) forgetAck(id storedID) {
-	if i := slices.IndexFunc(j.acked, func(a sentAck) bool { return a.storedID == id }); i >= 0 {
-		j.acked[i] = sentAck{}
+	for i := range j.acked { // after JobTimeout, several handlers may have acked it
+		if j.acked[i].storedID == id {
+			j.acked[i] = sentAck{}
+		}
 	}
 }
 
@@ -54,6 +58,18 @@ func (j *jobs) finish(id storedID) (ackSubject string) {
 	ackSubject = j.open[id]
 	delete(j.open, id)
 	return ackSubject
+}
+
+// markOverdue ends the reservation of an open job. Its next delivery counts as a new job.
+func (j *jobs) markOverdue(id storedID) *unackedMsg {
+	subject := j.finish(id)
+	job := &unackedMsg{storedID: id, ackSubject: subject}
+	j.overdue = append(j.overdue, job)
+	return job
+}
+
+func (j *jobs) finishOverdue(job *unackedMsg) {
+	j.overdue = slices.DeleteFunc(j.overdue, func(other *unackedMsg) bool { return other == job })
 }
 
 // recordAck keeps an ack, to repeat it.
@@ -71,13 +87,11 @@ func (j *jobs) recordAck(id storedID, ackSubject string, now time.Time) {
 func (j *jobs) consumerStarted(
 	stream *jsapi.Stream, consumer *jsapi.Consumer, worked time.Time,
 ) []string {
-	for id := range j.open {
+	j.clearAckSubjects(func(id storedID) bool {
 		isFromOlderStream := stream.State.Messages > 0 && id.seq >= stream.State.FirstSeq &&
 			id.stored < stream.State.FirstTime.UnixNano()
-		if id.seq > consumer.Delivered.Stream || isFromOlderStream {
-			j.open[id] = ""
-		}
-	}
+		return id.seq > consumer.Delivered.Stream || isFromOlderStream
+	})
 	if !consumer.Created.Equal(j.consumerCreated) {
 		j.acked = nil
 	}
@@ -96,8 +110,19 @@ func (j *jobs) consumerStarted(
 // consumerDeleted makes all ack subjects invalid.
 func (j *jobs) consumerDeleted() {
 	j.acked = nil
+	j.clearAckSubjects(func(storedID) bool { return true })
+}
+
+func (j *jobs) clearAckSubjects(isInvalid func(storedID) bool) {
 	for id := range j.open {
-		j.open[id] = ""
+		if isInvalid(id) {
+			j.open[id] = ""
+		}
+	}
+	for _, job := range j.overdue {
+		if isInvalid(job.storedID) {
+			job.ackSubject = ""
+		}
 	}
 }
 
