@@ -202,6 +202,7 @@ func TestReconnectedAndPermissions(t *testing.T) {
 	stop := server.Now.Add(-90 * time.Second)
 	gone := server.Clients[0]
 	gone.CID, gone.Start, gone.Stop, gone.Reason = 3, gone.Start.Add(-time.Hour), &stop, "Slow Consumer (Write Deadline)"
+	gone.Active, server.Clients[0].Start = stop, stop.Add(time.Second)
 	server.Clients = append([]Client{gone}, server.Clients...)
 	checkReport(t, Diagnose("orders.new", "", now, nil), Note,
 		"ok back: a disconnected 1 min 30 s ago and has reconnected; it missed the messages in between: slow consumer, too much was queued for it or it read nothing for too long")

@@ -34,9 +34,10 @@ var disconnectReasons = []struct {
 // checkDisconnected reports clients that disconnected in the last hour: for each, only the latest
 // disconnect. It does not add failed logins to the report, but returns them.
 func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
-	latest := make(map[string]Finding) // by kind, client and subject
+	latest := make(map[string]Finding) // by kind, level, client and subject
 	var order []string                 // the keys of latest, in the order in which they were found
 	isConnected := d.owners.connected()
+	results := d.current.findOutcomes(d.owners, d.subjectsOf)
 	for s := range d.current.Servers {
 		server := &d.current.Servers[s]
 		for c := range server.Clients {
@@ -44,11 +45,11 @@ func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
 			if client.Stop == nil || server.Now.Sub(*client.Stop) > maxDisconnectAge {
 				continue
 			}
-			f, ok := d.disconnectFinding(server, client, isConnected[d.owners[client]])
+			f, ok := d.disconnectFinding(server, client, results, isConnected[d.owners[client]])
 			if !ok {
 				continue
 			}
-			key := f.Kind + "\n" + identity(client) + "\n" + f.Client.Subject
+			key := f.Kind + "\n" + levelNames[f.Level] + "\n" + identity(client) + "\n" + f.Client.Subject
 			previous, found := latest[key]
 			if !found {
 				order = append(order, key)
@@ -70,17 +71,21 @@ func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
 
 // disconnectFinding returns the finding about a closed connection. ok is false if there is nothing
 // to report. hasOther means that the client had two connections, and is still connected.
-func (d *diagnosis) disconnectFinding(server *Server, c *Client, hasOther bool) (_ Finding, ok bool) {
+func (d *diagnosis) disconnectFinding(server *Server, c *Client, results outcomes, hasOther bool) (_ Finding, ok bool) {
 	ago := formatDuration(server.Now.Sub(*c.Stop)) + " ago"
 	if strings.HasPrefix(c.Reason, "Authentication") && len(c.Subs) == 0 {
 		client := newSubscriber(server, c, Subscription{})
 		client.State = disconnected
 		failed := Finding{Kind: kindLogin, Client: &client, Remedy: "check its credentials",
 			Text: fmt.Sprintf("%s from %s could not log in %s: %s", c.name(), c.address(), ago, c.Reason)}
-		return failed, d.inAccount(c) && d.newConnectionOf(c, "") == nil // nothing to report if the client has logged in since
+		return failed, d.inAccount(c) && results[clientSubject{c, anySubject}] != reconnected // nothing to report if the client has logged in since
 	}
 	for _, sub := range c.Subs {
 		if d.arrivesAs(c.account(), sub.Subject) == "" {
+			continue
+		}
+		result := results[clientSubject{c, sub.Subject}]
+		if result == closedAgain && !hasOther { // the finding is about the last connection
 			continue
 		}
 		for _, r := range disconnectReasons {
@@ -95,7 +100,7 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client, hasOther bool) 
 			if hasOther {
 				f.Level, f.Kind, f.Remedy = Note, kindBack, "its own events show whether it missed messages"
 				f.Text = fmt.Sprintf("%s lost a connection %s, and has another one: %s", c.name(), ago, r.why)
-			} else if newConnection := d.newConnectionOf(c, sub.Subject); newConnection != nil {
+			} else if result == reconnected {
 				f.Level, f.Kind, f.Remedy = Note, kindBack, "if it must get every message, store the subject in a stream and read from there"
 				f.Text = fmt.Sprintf("%s disconnected %s and has reconnected; it missed the messages in between: %s", c.name(), ago, r.why)
 			} else if len(d.current.Gaps) > 0 && f.Level > Note {
@@ -110,28 +115,20 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client, hasOther bool) 
 	return Finding{}, false
 }
 
-// identity returns a key that stays the same when a client reconnects.
-func identity(c *Client) string {
-	if name := c.Name; name != "" {
-		return c.account() + "\n" + c.User + "\n" + name
-	}
-	return c.account() + "\n" + c.User + "\n" + c.IP
-}
-
-// newConnectionOf returns a newer, open connection of the same client that is subscribed to subject. If
-// subject is "", the subscriptions do not matter. It returns nil if the client has not reconnected.
-func (d *diagnosis) newConnectionOf(old *Client, subject string) *Client {
-	for s := range d.current.Servers {
-		for c := range d.current.Servers[s].Clients {
-			client := &d.current.Servers[s].Clients[c]
-			isSuccessor := client.Stop == nil && client.Start.After(old.Start) && identity(client) == identity(old)
-			if !isSuccessor {
-				continue
-			}
-			if subject == "" || slices.ContainsFunc(client.Subs, func(sub Subscription) bool { return sub.Subject == subject }) {
-				return client
-			}
+// subjectsOf returns anySubject, and the distinct subjects with which c subscribes to the messages.
+func (d *diagnosis) subjectsOf(c *Client) []string {
+	subjects := []string{anySubject}
+	for _, sub := range c.Subs {
+		if d.arrivesAs(c.account(), sub.Subject) != "" {
+			subjects = append(subjects, sub.Subject)
 		}
 	}
-	return nil
+	slices.Sort(subjects)
+	return slices.Compact(subjects)
+}
+
+// isLost reports whether the connection has ended although the client did not close it.
+func (c *Client) isLost() bool {
+	_, level := c.disconnectReason()
+	return level > Note
 }

@@ -152,7 +152,7 @@ func TestLosses(t *testing.T) {
 		ended := noon.Add(-time.Duration(30+i%5) * time.Second)
 		switch {
 		case i < 100:
-			c.Stop, c.Reason = &ended, "Stale Connection"
+			c.Active, c.Stop, c.Reason = c.Start, &ended, "Stale Connection"
 		case i < 150: // these have reconnected
 			c.Name, c.Start = fmt.Sprint("c", i-100), noon.Add(-time.Second)
 		case i == 150:

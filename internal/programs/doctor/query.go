@@ -87,6 +87,7 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 	server.Vigil, server.Name, server.Statistics = software == vigilSoftware, varz.Name, &varz.Statistics
 	server.systemAccount, server.cluster = varz.SystemAccount, varz.Gateway.Name
 	server.config, server.staleAfter = varz.Cluster, varz.PingInterval*time.Duration(varz.PingMax+1)
+	server.maxSilence = server.staleAfter + varz.PingInterval // nats-server skips one PING after data from a client
 	server.links.gateways, server.links.hubs = varz.Gateway.Remotes, varz.Leaf.Remotes
 	server.queryLinks(ctx, varz.Leafs > 0)
 	server.queryStreams(ctx)

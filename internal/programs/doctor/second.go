@@ -44,6 +44,8 @@ func (c *Client) program(subject string) program {
 	return program{c.account(), c.User, c.Name, c.IP, subject}
 }
 
+func (c *Client) isSecondOfGuard() bool { return len(c.Subs) > 0 && wire.IsSecondSID(c.Subs[0].SID) }
+
 // placed is a connection with the ID of its server.
 type placed struct {
 	*Client
@@ -58,7 +60,7 @@ func (s *Snapshot) pairGuards() map[*Client]*Client {
 	for _, server := range s.Servers {
 		for i := range server.Clients {
 			c := placed{&server.Clients[i], server.ID}
-			if len(c.Subs) > 0 && wire.IsSecondSID(c.Subs[0].SID) {
+			if c.isSecondOfGuard() {
 				seconds = append(seconds, c)
 			} else {
 				p.addFirst(c)

@@ -67,6 +67,7 @@ type Server struct {
 	links          linkConfig
 	monitorHost    string        // the host in its monitoring URL, "" without one
 	staleAfter     time.Duration // after which ping_interval and ping_max close a stale connection, 0 if unknown
+	maxSilence     time.Duration // the longest time from a client's last data to that close, 0 if unknown
 	systemAccount  string
 	localAccount   string              // its own name for the account of an ordinary user; "" if it has listed no client
 	cluster        string              // the name of its gateway
