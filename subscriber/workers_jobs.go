@@ -25,6 +25,7 @@ type jobs struct {
 	// overdue has the jobs that were handed on after JobTimeout, and still occupy a handler.
 	overdue []*unackedMsg
 
+	maxSeq          uint64    // no delivery had a higher sequence
 	maxAckedSeq     uint64    // no ack in acked has a higher sequence
 	consumerCreated time.Time // identifies the consumer of these jobs
 }
@@ -39,6 +40,10 @@ func (j *jobs) add(id storedID, ackSubject string) (isNew bool) {
 	if id.seq <= j.maxAckedSeq { // a new job needs no search
 		j.forgetAck(id) // this time, the handler may call Retry
 	}
+	if id.seq <= j.maxSeq { // the stream may have been replaced between two requests, without any error
+		j.clearAckSubjects(func(old storedID) bool { return old.seq == id.seq && old != id })
+	}
+	j.maxSeq = max(j.maxSeq, id.seq)
 	_, isOpen := j.open[id]
 	j.open[id] = ackSubject
 	return !isOpen

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +33,8 @@ type peer struct {
 	// script, if set, replaces all of the above for a connection. Set it with mu
 	// held once the peer has started.
 	script func(*peerConn)
+	// deniesSubs makes the peer refuse each SUB, as a permission does.
+	deniesSubs atomic.Bool
 
 	mu    sync.Mutex
 	l     net.Listener
@@ -220,6 +223,10 @@ func (c *peerConn) act(op *wire.Op) {
 	switch op.Kind {
 	case wire.None:
 	case wire.Sub:
+		if c.peer.deniesSubs.Load() {
+			fmt.Fprintf(c.nc, "-ERR 'Permissions Violation for Subscription to %q'\r\n", op.Subject)
+			return
+		}
 		c.ops = append(c.ops, strings.Join(strings.Fields(fmt.Sprintf("SUB %s %s %s", op.Subject, op.Queue, op.SID)), " "))
 		c.subs[string(op.Subject)] = string(op.SID)
 	case wire.Unsub:
