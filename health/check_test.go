@@ -8,6 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/clienterr"
 )
 
 // A suspect connection is reported with its likely cause, not with the cause of an earlier loss.
@@ -69,6 +70,8 @@ func TestReplayFailed(t *testing.T) {
 	connected := connection.Status{State: connection.StateConnected}
 	healthy := connection.Report{Client: "publisher", Status: connected}
 	failed := connection.Report{Client: "subscriber", Status: connected, ReplayErr: errors.New("stream not found")}
+	stalled := failed
+	stalled.ReplayErr = &clienterr.Obstacle{Err: errors.New("paused")}
 	lost := failed
 	lost.Status = connection.Status{State: connection.StateReconnecting, Loss: &connection.Loss{Cause: connection.CauseClosed}}
 	const cannotRead = "a subscription cannot read its stream: stream not found"
@@ -77,6 +80,7 @@ func TestReplayFailed(t *testing.T) {
 		status, reason string // the reason is that of the first client
 	}{
 		"connected":           {[]connection.Report{failed, healthy}, statusReplayFailed, cannotRead},
+		"stalled":             {[]connection.Report{stalled}, statusOK, "messages do not reach a subscription: paused"},
 		"after a healthy one": {[]connection.Report{healthy, failed}, statusReplayFailed, ""},
 		"before a deaf one":   {[]connection.Report{failed, lost}, statusDeaf, cannotRead},
 		"after a deaf one":    {[]connection.Report{lost, failed}, statusDeaf, lost.Status.Loss.Error()},

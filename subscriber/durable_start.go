@@ -3,6 +3,7 @@ package subscriber
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -27,7 +28,7 @@ func (r *replay) existingConsumer(
 	case err != nil:
 		return nil, err
 	case consumer == nil && wasForeign: // its owner may be replacing it
-		return nil, deletedError(r.opts.durable)
+		return nil, fmt.Errorf("%w; %s", deletedError(r.opts.durable), jsclient.RepeatWarning)
 	case consumer == nil:
 		return nil, nil
 	}

@@ -23,5 +23,5 @@ func (c *clustering) handleConsumer(consumer *jsapi.Consumer) (isLoaded bool) {
 	if consumer.Cluster != nil && c.name != "" {
 		c.isClustered = true
 	}
-	return !c.isClustered || consumer.Cluster != nil || consumer.Delivered != jsapi.Position{}
+	return !c.isClustered || consumer.Cluster != nil || !consumer.Delivered.IsZero()
 }

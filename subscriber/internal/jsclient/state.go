@@ -26,7 +26,7 @@ func (c *Client) ParseState(op *wire.Op, generation uint64) (*jsapi.Consumer, ti
 	}
 	consumer := new(jsapi.Consumer)
 	err = decodeAnswer(op.Payload(), consumer)
-	if err != nil || consumer.Delivered == (jsapi.Position{}) {
+	if err != nil || consumer.Delivered.IsZero() {
 		return nil, time.Time{}
 	}
 	return consumer, c.epoch.Add(time.Duration(elapsed))
