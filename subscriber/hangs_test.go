@@ -138,3 +138,15 @@ func TestMisusedOptionsAreReported(t *testing.T) {
 		}
 	})
 }
+
+func TestOverdueHandlerGetsNoJob(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 1, 1)
+		p.program(t, taking(t, time.Hour), asWorkers, subscriber.JobTimeout(time.Second))
+		time.Sleep(5 * time.Second)
+		var log passLog
+		p.program(t, log.handler(taking(t, 0)), asWorkers)
+		time.Sleep(time.Second)
+		log.expect(t, 1, 1)
+	})
+}
