@@ -31,5 +31,5 @@ tests:
           - exp_labels: {job: j, instance: app, client: subscriber, name: billing, severity: critical}
             exp_annotations:
               summary: The subscriber billing at app has not been able to read its stream for a minute
-              description: A subscription receives nothing. Read the reason in the program's /readyz. Check the stream, the subject, the consumer and the permissions.
+              description: A subscription receives nothing. Read the reason in the program's /readyz. Check the stream, the subject, the consumer and the permissions. The consumer may be paused, at its max_ack_pending, or at a stuck replica. The program then stays ready, and a restart seldom helps.
       - {eval_time: 3m, alertname: ReplayFailed, exp_alerts: []}
