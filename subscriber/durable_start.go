@@ -104,7 +104,7 @@ func (r *replay) findLastAcked(
 	ctx context.Context, caller jsclient.Caller, stream *jsapi.Stream, consumer *jsapi.Consumer,
 ) (bool, error) {
 	state := &stream.State
-	isNeeded := !r.HasPosition() && !stream.Config.IsAllIn(r.sub.subject) && state.Removed() > 0
+	isNeeded := !r.HasPosition() && !stream.Config.IsEachSequenceIn(r.sub.subject) && state.Removed() > 0
 	isTooLarge := state.NumSubjects > maxListedSubjects && strings.ContainsAny(r.sub.subject, "*>")
 	if !isNeeded || isTooLarge || state.Holes() > 0 {
 		return false, nil

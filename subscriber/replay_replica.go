@@ -10,15 +10,13 @@ import (
 )
 
 const (
-	// stuckAfter is how long a consumer may stand still behind the end of its stream.
+	// stuckAfter is how long a consumer may stay at one position before the end of its stream.
 	stuckAfter = 1500 * time.Millisecond
-	// stuckAgainAfter is the same for its successors, which the cluster may put at the same replica.
-	stuckAgainAfter = 500 * time.Millisecond
 	// maxStuckConsumers in a row are reported. Each further one gets lookInterval.
-	maxStuckConsumers = 6
+	maxStuckConsumers = 10
 )
 
-var errStuckReplicas = errors.New("one consumer after another stands still behind the end of the " +
+var errStuckReplicas = errors.New("one consumer after another has stopped before the end of the " +
 	"stream; check the stream's replicas, and restart the server of one that is behind")
 
 // replicaWatch finds a consumer without acks whose replica has stopped storing. Its heartbeats
@@ -26,15 +24,29 @@ var errStuckReplicas = errors.New("one consumer after another stands still behin
 // consumer passes the messages of other subjects after each heartbeat, so a rare subject is no
 // special case.
 type replicaWatch struct {
-	end      uint64    // of the stream; 0 without replicas
-	position uint64    // in the last heartbeat
-	since    time.Time // the first heartbeat with that position before end, or zero
-	stuck    int       // counts the consumers that were left since one has reached end
+	end        uint64    // of the stream; 0 without replicas
+	position   uint64    // in the last heartbeat
+	since      time.Time // the first heartbeat with that position before end, or zero
+	stuck      int       // counts the consumers that were left since one has reached end
+	server     string    // of the consumer; empty if it is unknown
+	leftServer string    // of the last consumer that was stuck
 }
 
-func (w *replicaWatch) consumerStarted(stream *jsapi.Stream) {
+// consumerStarted reports whether the consumer is at the replica that was just left. The cluster
+// chooses one at random.
+func (w *replicaWatch) consumerStarted(stream *jsapi.Stream, consumer *jsapi.Consumer) (isStuck bool) {
 	w.since = time.Time{}
 	w.handleStream(stream)
+	w.server = ""
+	if consumer.Cluster != nil && stream.IsReplicated() {
+		w.server = consumer.Cluster.Leader
+	}
+	isSameServer := w.server != "" && w.server == w.leftServer
+	isStuck = isSameServer && 0 < w.stuck && w.stuck < maxStuckConsumers
+	if isStuck {
+		w.stuck++
+	}
+	return isStuck
 }
 
 func (w *replicaWatch) handleStream(stream *jsapi.Stream) {
@@ -62,17 +74,15 @@ func (w *replicaWatch) handleHeartbeat(position uint64, now time.Time) (isStuck 
 		w.since = now
 	case now.Sub(w.since) >= w.timeout():
 		w.stuck++
+		w.leftServer = w.server
 		return true
 	}
 	return false
 }
 
 func (w *replicaWatch) timeout() time.Duration {
-	switch {
-	case w.stuck == 0:
+	if w.stuck < maxStuckConsumers {
 		return stuckAfter
-	case w.stuck < maxStuckConsumers:
-		return stuckAgainAfter
 	}
 	return lookInterval
 }

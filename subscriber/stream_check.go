@@ -40,7 +40,7 @@ func (c *periodicCheck) consumerStarted(stream *jsapi.Stream, now time.Time) {
 		return
 	}
 	wait := lookInterval - rand.N(lookInterval/2) // programs that start together must not ask together
-	if c.needsCounts() && !stream.Config.IsAllIn(c.reader.sub.subject) {
+	if c.needsCounts() && !stream.Config.IsEachSequenceIn(c.reader.sub.subject) {
 		wait = rand.N(idleAfter) // the next look needs these counts
 	}
 	c.schedule = checkSchedule{lookAt: now.Add(wait), idleSince: now}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"vigil/internal/jsapi"
 )
 
 func TestCheckSchedule(t *testing.T) {
@@ -48,7 +50,6 @@ func TestReplicaWatch(t *testing.T) {
 		{"rare subject", replicaWatch{end: 9}, []uint64{5, 9, 9, 9}, false, false},
 		{"replica catches up", replicaWatch{end: 9}, []uint64{5, 6, 7, 7}, false, false},
 		{"stuck", replicaWatch{end: 9}, []uint64{5, 5, 5}, true, false},
-		{"stuck again", replicaWatch{end: 9, stuck: 1}, []uint64{5, 5}, true, false},
 		{"always stuck", replicaWatch{end: 9, stuck: maxStuckConsumers}, []uint64{5, 5, 5}, false, true},
 		{"repaired", replicaWatch{end: 9, stuck: maxStuckConsumers}, []uint64{9}, false, false},
 	} {
@@ -58,6 +59,20 @@ func TestReplicaWatch(t *testing.T) {
 		}
 		if err := tc.watch.err(); isStuck != tc.isStuck || (err != nil) != tc.isReported {
 			t.Errorf("%s: stuck: %v, error: %v", tc.name, isStuck, err)
+		}
+	}
+}
+
+func TestStuckReplicaIsLeftAgainAtOnce(t *testing.T) {
+	stream := &jsapi.Stream{Config: jsapi.StreamConfig{Replicas: 3}, State: jsapi.StreamState{Messages: 9, LastSeq: 9}}
+	for server, want := range map[string]bool{"n1": true, "n2": false, "": false} {
+		var w replicaWatch
+		w.consumerStarted(stream, &jsapi.Consumer{Cluster: &jsapi.Cluster{Leader: "n1"}})
+		w.handleHeartbeat(5, time.Unix(0, 0))
+		w.handleHeartbeat(5, time.Unix(2, 0))
+		got := w.consumerStarted(stream, &jsapi.Consumer{Cluster: &jsapi.Cluster{Leader: server}})
+		if got != want {
+			t.Errorf("at %q: got %v", server, got)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestEmptyStateWithoutReplicas(t *testing.T) {
 		}
 	}
 	expect("east", true)
-	c.handleConsumer(&jsapi.Consumer{Cluster: new(struct{})})
+	c.handleConsumer(&jsapi.Consumer{Cluster: new(jsapi.Cluster)})
 	expect("east", false)
 	expect("", true) // a single server has replaced the cluster
 }

@@ -70,7 +70,7 @@ func (d *Diagnosis) Judge(s *Source, now Look) Verdict {
 		return Verdict{}
 	case wasBehind && standsStill(before, now):
 		d.wasBehind = true
-		return obstacle("consumer %s stands still at sequence %d, but stream %s has later messages "+
+		return obstacle("consumer %s has stopped at sequence %d, but stream %s has later messages "+
 			"for it; its replica may be stuck, so make its leader step down, or restart that server",
 			c.Name, c.Delivered.Stream, now.Stream.Config.Name)
 	}
@@ -153,8 +153,8 @@ func (s *Source) hasUndelivered(before, now Look) bool {
 		return true
 	case before.Consumer == nil || before.Consumer.SeemsAheadOf(before.Stream):
 		return false
-	case standsStill(before, now) && now.Stream.Config.IsAllIn(s.Subject):
-		return before.Stream.Config.IsAllIn(s.Subject) && state.LastSeq > before.Stream.State.LastSeq
+	case standsStill(before, now) && now.Stream.Config.IsEachSequenceIn(s.Subject):
+		return before.Stream.Config.IsEachSequenceIn(s.Subject) && state.LastSeq > before.Stream.State.LastSeq
 	}
 	deliveries := int64(c.Delivered.Consumer) - int64(before.Consumer.Delivered.Consumer)
 	wasReset := deliveries <= 0 && !standsStill(before, now)

@@ -79,9 +79,9 @@ func TestDiagnosis(t *testing.T) {
 		{"message on its way", "", []change{same, store, all(deliver, storeOther), same}, "healthy"},
 		{"stream's leader writes late", "", []change{deliver, all(store, storeOther), same}, "healthy"},
 		{"all handlers busy", "", []change{all(busy, pending), store, store}, "healthy"},
-		{"stuck", "", []change{same, store, same, same}, "stands still at sequence 10"},
-		{"stuck after a delivery", "", []change{same, all(store, deliver, store), same}, "stands still"},
-		{"stuck reader of all subjects", "", []change{holds("a"), storeOther, same}, "stands still"},
+		{"stuck", "", []change{same, store, same, same}, "has stopped at sequence 10"},
+		{"stuck after a delivery", "", []change{same, all(store, deliver, store), same}, "has stopped"},
+		{"stuck reader of all subjects", "", []change{holds("a"), storeOther, same}, "has stopped"},
 		{"stuck and repaired", "", []change{same, store, same, deliver}, "healthy"},
 	} {
 		var d Diagnosis
