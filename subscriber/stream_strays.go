@@ -1,7 +1,9 @@
 package subscriber
 
 import (
+	"bytes"
 	"fmt"
+	"strings"
 	"time"
 
 	"vigil/internal/jsapi"
@@ -43,8 +45,20 @@ func (s *strays) lastingErr(now time.Time) error {
 
 // isStray is false for the inbox, which shows nothing about the stored subject.
 func (r *streamReader) isStray(msgSubject []byte) bool {
-	matches := string(msgSubject) == r.sub.subject || subject.Match(r.sub.subject, msgSubject)
-	return !matches && !subject.Match(r.api.InboxSubject(), msgSubject)
+	return !matchesSubject(r.sub.subject, msgSubject) && !subject.Match(r.api.InboxSubject(), msgSubject)
+}
+
+// matchesSubject is subject.Match. It runs for each message, so it has shortcuts for the usual patterns.
+func matchesSubject(pattern string, s []byte) bool {
+	last := len(pattern) - 1
+	hasPrefix := len(s) > last && string(s[:last]) == pattern[:last]
+	switch {
+	case hasPrefix && strings.HasSuffix(pattern, ".>"):
+		return true
+	case hasPrefix && strings.HasSuffix(pattern, ".*"):
+		return bytes.IndexByte(s[last:], '.') < 0
+	}
+	return string(s) == pattern || subject.Match(pattern, s)
 }
 
 // divertStray acks or retries the current message of a receiver, if the program must not get it.
