@@ -106,8 +106,12 @@ func (c *cursor) recordMissing(to uint64) {
 func (c *cursor) checkMissing(finishedTo uint64, isShared bool) {
 	from := max(c.missing.from, c.lastAdmitted.seq+1)
 	to := min(c.missing.to, finishedTo)
-	if from <= to && !isShared {
-		c.ledger.addOpen(gap{from, to, to - from + 1, mayBeUnseen})
+	if from > to || isShared {
+		return
+	}
+	c.ledger.addOpen(gap{from, to, to - from + 1, mayBeUnseen})
+	if c.ledger.again.to <= to { // a later end would report the same sequences a second time
+		c.ledger.endRedeliveries()
 	}
 }
 
