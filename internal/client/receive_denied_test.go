@@ -72,3 +72,33 @@ func TestRevokedGroupMemberIsRepeatedUntilItEnds(t *testing.T) {
 		}
 	})
 }
+
+// The spare line keeps the subscription while the own line loses it and gets it again.
+func TestRestoredOwnLineRepeatsNoMessage(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		c.feed(time.Second, 100*time.Millisecond)
+		c.peer.revoke()
+		c.feed(15*time.Second, 100*time.Millisecond)
+		c.peer.deniesSubs.Store(false)
+		c.feed(30*time.Second, 100*time.Millisecond)
+		c.wantAll()
+	})
+}
+
+func TestManyDeniedSubscriptionsAreRestoredOnce(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		const count = 2000
+		c.flush()
+		before := len(c.peer.conn(0).told())
+		c.peer.deniesSubs.Store(true)
+		for i := range count {
+			testenv.MustGet[string](t)(c.client.Subscribe(fmt.Sprint("s.", i/2), "", func(*wire.Op) {}))
+		}
+		time.Sleep(25 * time.Second)
+		c.peer.deniesSubs.Store(false)
+		time.Sleep(3 * repeatDeniedAfter)
+		if n := len(c.peer.conn(0).told()) - before; n != count {
+			t.Errorf("the server has accepted %d operations, want %d", n, count)
+		}
+	})
+}
