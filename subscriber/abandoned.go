@@ -20,6 +20,7 @@ const (
 type usage struct {
 	loops      atomic.Int32 // running loops over Messages
 	hasChannel atomic.Bool
+	isAwaited  atomic.Bool // Done was called
 	// activeAt is nil before Unsubscribe. Then it is the time of that call, or of a later read from the channel.
 	activeAt atomic.Pointer[time.Time]
 }
@@ -42,24 +43,37 @@ func (s *Subscription) addLoops(n int32) {
 	}
 }
 
+// markAwaited makes sure that the subscription is finished when the Subscriber is closed.
+func (s *Subscription) markAwaited() {
+	s.usage.isAwaited.Store(true)
+	if !s.isAbandoned() {
+		return
+	}
+	isTracked := s.subscriber.track(s)
+	if !isTracked { // Close came first, or no message is left
+		s.dropQueued()
+	}
+}
+
 func (s *Subscription) isAbandoned() bool {
 	return s.usage.isUnsubscribed() && s.handler == nil && s.usage.loops.Load() == 0
 }
 
 // isReleased reports whether the Subscriber has no more work with the subscription. A channel needs
-// its goroutine, since nothing shows whether the program will read it again.
+// its goroutine, since nothing shows whether the program will read it again. The channel of Done needs Close.
 func (s *Subscription) isReleased() bool {
-	return s.queue.isFinished() || s.isAbandoned() && !s.usage.hasChannel.Load()
+	needsClose := s.usage.hasChannel.Load() || s.usage.isAwaited.Load()
+	return s.queue.isFinished() || s.isAbandoned() && !needsClose
 }
 
 // delaysDrain reports whether a Drain that has waited since began must wait longer.
 func (s *Subscription) delaysDrain(began, now time.Time) bool {
 	switch {
-	case s.isReleased():
+	case s.queue.isFinished():
 		return false
 	case s.isAbandoned():
 		unread := min(now.Sub(began), now.Sub(*s.usage.activeAt.Load()))
-		return unread < abandonedTimeout
+		return s.usage.hasChannel.Load() && unread < abandonedTimeout
 	}
 	return true
 }

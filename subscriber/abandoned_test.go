@@ -86,3 +86,24 @@ func TestDrainWaitsForAChannelWhileItIsRead(t *testing.T) {
 		r.expectDrain(t, 5*time.Second, 3)
 	})
 }
+
+func TestAbandonedSubscriptionIsDoneAfterDrain(t *testing.T) {
+	withFiveQueued(t, func(t *testing.T, r *cutReader, subscribe func() *subscriber.Subscription) {
+		first, second, third := subscribe(), subscribe(), subscribe()
+		calls := map[string]<-chan struct{}{"before Unsubscribe": first.Done()}
+		for _, s := range []*subscriber.Subscription{first, second, third} {
+			testenv.Must(t, s.Unsubscribe())
+		}
+		calls["after Unsubscribe"] = second.Done()
+		r.expectHang(t, false)
+		r.expectDrain(t, 0, 0)
+		calls["after Drain"] = third.Done()
+		for when, done := range calls {
+			select {
+			case <-done:
+			default:
+				t.Errorf("Done was called %s, and its channel is still open", when)
+			}
+		}
+	})
+}
