@@ -244,7 +244,9 @@ type Proof interface {
 	Proves(c *Credentials) bool
 }
 
-// Authenticator is the same type as [Proof], under a clearer name. Use either.
+// Authenticator is the same type as [Proof].
+//
+// Deprecated: Use [Proof].
 type Authenticator = Proof
 
 // A Login authenticates clients that are not in Config.Users, for example by their JWT.

@@ -26,7 +26,9 @@ type Tally struct {
 	Bytes    int64 // all bytes on the network, not only the payloads
 }
 
-// MessageCount is the same type as [Tally], under a clearer name. Use either.
+// MessageCount is the same type as [Tally].
+//
+// Deprecated: Use [Tally].
 type MessageCount = Tally
 
 // Plus returns the sum of two tallies.

@@ -2,7 +2,10 @@ package connection
 
 // Other names for some kinds of events and causes.
 const (
+	// Deprecated: Use [EventPromise].
 	EventDetectionTime = EventPromise
+	// Deprecated: Use [EventNoReceiver].
 	EventNoSubscribers = EventNoReceiver
-	CauseOneWay        = CauseUnheard
+	// Deprecated: Use [CauseUnheard].
+	CauseOneWay = CauseUnheard
 )

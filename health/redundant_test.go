@@ -17,7 +17,7 @@ func TestSecondServerIsKilled(t *testing.T) {
 	t.Parallel()
 	const labels = `{client="subscriber",name=""}`
 	servers := natstest.StartCluster(t, 2)
-	sub, err := subscriber.Connect(t.Context(), servers[0].URL()+","+servers[1].URL(), subscriber.Config{Heartbeat: heartbeat.Lesson()})
+	sub, err := subscriber.Connect(t.Context(), servers[0].URL()+","+servers[1].URL(), subscriber.Config{Heartbeat: heartbeat.Relaxed()})
 	if err != nil {
 		t.Fatal(err)
 	}

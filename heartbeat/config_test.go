@@ -18,14 +18,14 @@ func TestPresets(t *testing.T) {
 	}{
 		{"Within(2s)", Within(2 * time.Second), Config{900 * ms, 300 * ms, 3, 75 * ms}, 1800 * time.Millisecond},
 		{"Default", Default(), Within(2 * time.Second), 1800 * time.Millisecond},
-		{"Relaxed", Relaxed(), Lesson(), 19 * time.Second},
-		{"Lesson", Lesson(), Config{10 * time.Second, 3 * time.Second, 3, 0}, 19 * time.Second},
+		{"Lesson", Lesson(), Relaxed(), 19 * time.Second},
+		{"Relaxed", Relaxed(), Config{10 * time.Second, 3 * time.Second, 3, 0}, 19 * time.Second},
 		{"zero", Config{}.WithDefaults(), Default(), 1800 * time.Millisecond},
 		{"Within(1s)", Within(time.Second), Config{450 * ms, 150 * ms, 3, 50 * ms}, 900 * ms},
 		{"Within(660ms)", Within(660 * ms), Config{297 * ms, 99 * ms, 3, 0}, 594 * ms},
 		{"Within(10s)", Within(10 * time.Second), Config{4500 * ms, 1500 * ms, 3, 100 * ms}, 9 * time.Second},
 		{"Within(1h)", Within(time.Hour), Config{27 * time.Minute, 9 * time.Minute, 3, 27 * time.Second}, 54 * time.Minute},
-		{"not zero", Lesson().WithDefaults(), Lesson(), 19 * time.Second},
+		{"not zero", Relaxed().WithDefaults(), Relaxed(), 19 * time.Second},
 		{"smallest", Within(20 * time.Millisecond), Config{9 * ms, 3 * ms, 3, 0}, 18 * time.Millisecond},
 	}
 	for _, tt := range tests {

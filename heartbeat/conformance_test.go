@@ -9,7 +9,7 @@ import (
 // methods has all Methods, with defaults and with extreme values.
 var methods = map[string]Method{
 	"default":            Config{},
-	"lesson":             Lesson(),
+	"lesson":             Relaxed(),
 	"within 20ms":        Within(20 * time.Millisecond),
 	"chen":               Chen{},
 	"chen, edgy":         Chen{Interval: 200 * time.Millisecond, Margin: 30 * time.Millisecond, Window: 1},

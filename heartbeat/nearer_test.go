@@ -14,7 +14,7 @@ func TestNearer(t *testing.T) {
 	}{
 		{Config{}, false},
 		{Default(), false},
-		{Lesson(), false},
+		{Relaxed(), false},
 		{Within(20 * time.Millisecond), false},
 		{Config{s, 2 * s, 3, 0}, false},
 		{Config{s, 2*s + 2, 3, 0}, true},

@@ -53,7 +53,7 @@ func TestWorstCaseEqualsBound(t *testing.T) {
 			return
 		}
 	}
-	for _, cfg := range []Config{Default(), Lesson(), Within(20 * time.Millisecond), Within(time.Hour),
+	for _, cfg := range []Config{Default(), Relaxed(), Within(20 * time.Millisecond), Within(time.Hour),
 		{minInterval, time.Hour, 1, 0}, {time.Hour, minInterval, maxProbes, 0}, {minInterval, time.Second, 3, 2 * minInterval}} {
 		measure(t, cfg, epoch)
 		measure(t, cfg, epoch.Add(time.Second))

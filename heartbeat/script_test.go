@@ -125,7 +125,7 @@ func (r *scriptRun) create(t *testing.T, opts map[string]time.Duration) {
 	if d, ok := opts["within"]; ok {
 		cfg = Within(d)
 	} else if _, ok := opts["lesson"]; ok {
-		cfg = Lesson()
+		cfg = Relaxed()
 	}
 	if d, ok := opts["burst"]; ok {
 		cfg.Burst = d

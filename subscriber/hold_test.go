@@ -97,6 +97,6 @@ func TestPauseIsLimitedByTheHeartbeat(t *testing.T) {
 	step("nothing is left", 0)
 	now = now.Add(100 * time.Millisecond)
 	step("the next Interval", 75*time.Millisecond)
-	p = newPauseBudget(heartbeat.Lesson().Bound())
+	p = newPauseBudget(heartbeat.Relaxed().Bound())
 	step("a slow heartbeat", maxPauseBudget)
 }

@@ -44,7 +44,7 @@ func peer(t *testing.T, answer func(i int, n nonce) [][]byte) (ours net.Conn, en
 // Watch returns exactly Bound after the last answer, in virtual time, with the probes since then as
 // Evidence.
 func TestProberFindsTheDead(t *testing.T) {
-	for name, m := range map[string]heartbeat.Method{"default": nil, "lesson": heartbeat.Lesson(),
+	for name, m := range map[string]heartbeat.Method{"default": nil, "lesson": heartbeat.Relaxed(),
 		"objective": heartbeat.Objective{Within: time.Second, Datagrams: true}} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 )
 
 func TestDetectionTimeWhenIdle(t *testing.T) {
-	for name, hb := range map[string]heartbeat.Config{"default": heartbeat.Default(), "lesson": heartbeat.Lesson()} {
+	for name, hb := range map[string]heartbeat.Config{"default": heartbeat.Default(), "lesson": heartbeat.Relaxed()} {
 		probes := map[string]int{"default": 12, "lesson": 3}[name] // with the burst's, and without one
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Config{Heartbeat: hb}, func(r *rig) {
@@ -217,14 +217,14 @@ func TestStatusWithoutConnection(t *testing.T) {
 // A probe does not wait for all queued data. It is sent before the
 // next chunk.
 func TestPingIsSentBeforeQueuedMessages(t *testing.T) {
-	bubble(t, Config{Heartbeat: heartbeat.Lesson()}, func(r *rig) {
+	bubble(t, Config{Heartbeat: heartbeat.Relaxed()}, func(r *rig) {
 		time.Sleep(100 * time.Millisecond)
 		r.net.Freeze(address)
 		message := strings.Repeat("x", 1000)
 		for range 1000 {
 			r.publish(message)
 		}
-		time.Sleep(heartbeat.Lesson().Idle)
+		time.Sleep(heartbeat.Relaxed().Idle)
 		before := len(r.peer.conn(0).told())
 		r.net.Thaw(address)
 		r.flush()

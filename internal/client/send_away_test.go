@@ -237,7 +237,7 @@ func TestFlushIsInterrupted(t *testing.T) {
 }
 
 func TestPublishWaitsForSpaceOrContext(t *testing.T) {
-	bubble(t, Config{Heartbeat: heartbeat.Lesson(), OutBuffer: 100_000}, func(r *rig) {
+	bubble(t, Config{Heartbeat: heartbeat.Relaxed(), OutBuffer: 100_000}, func(r *rig) {
 		r.net.Freeze(address)
 		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
 		defer cancel()

@@ -116,9 +116,9 @@ func natsDefault() Contender {
 	return natsContender("nats.go", "nats.go with its defaults: a PING every 2 min, stale when 2 are unanswered", MaxNATSDetection, "240–360 s")
 }
 
-// vigilLesson is Vigil's client with the slow heartbeat [heartbeat.Lesson].
+// vigilLesson is Vigil's client with the slow heartbeat [heartbeat.Relaxed].
 func vigilLesson() Contender {
-	return vigilContender("vigil-lesson", "PING after 10 s, three probes 3 s apart", heartbeat.Lesson().Bound(), heartbeat.Lesson())
+	return vigilContender("vigil-lesson", "PING after 10 s, three probes 3 s apart", heartbeat.Relaxed().Bound(), heartbeat.Relaxed())
 }
 
 func vigilWithin(d time.Duration) Contender {

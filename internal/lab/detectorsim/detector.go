@@ -32,7 +32,7 @@ func Detectors() []Detector {
 		objective(),
 		method("chen", "research.Chen{}: NFD-E, a probe every 0.9 s, margin 0.9 s", research.Chen{}, time.Minute),
 		method("phi", "research.Phi: threshold 8, a probe every 0.9 s, no extra time (Pause)", research.Phi{Interval: 900 * ms, Pause: -1, MinDeviation: 150 * ms, Window: 200}, 4*time.Minute),
-		schedule("lesson", "heartbeat.Lesson(): three probes, after 10, 13 and 16 s", heartbeat.Lesson()),
+		schedule("lesson", "heartbeat.Relaxed(): three probes, after 10, 13 and 16 s", heartbeat.Relaxed()),
 		{Name: "nats.go", About: "nats.go with PingInterval 0.9 s and MaxPingsOutstanding 1; its defaults are 2 min and 2",
 			newWatcher: forAllModels(func(now time.Time) Watcher { return newPingCounter(now, 900*ms, 1) })},
 		{Name: "fixed", About: "a PING every 0.9 s, dead after 1.8 s without a byte",

@@ -36,5 +36,5 @@
 // this PONG, but by at most 9 s, or the client would have closed the connection.
 // If a client has vanished, the server closes the connection after 29 s.
 //
-// Both ends use [heartbeat.Schedule] with the times of [heartbeat.Lesson].
+// Both ends use [heartbeat.Schedule] with the times of [heartbeat.Relaxed].
 package lesson

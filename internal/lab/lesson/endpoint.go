@@ -55,7 +55,7 @@ func scaled(d time.Duration, scale float64) time.Duration {
 // clientSchedule returns the times of a client: a PING after 10 s, and three Intervals of 3 s, all
 // multiplied by scale.
 func clientSchedule(scale float64) heartbeat.Config {
-	c := heartbeat.Lesson()
+	c := heartbeat.Relaxed()
 	c.Idle, c.Interval = scaled(c.Idle, scale), scaled(c.Interval, scale)
 	return c
 }
