@@ -171,7 +171,8 @@ func (c *cursor) awaitBacklog(isEmpty bool, now time.Time) {
 
 // endBacklog is called when the consumer has no more messages of the backlog.
 func (c *cursor) endBacklog(now time.Time) {
-	if c.catchUp.phase != awaitsBacklog {
+	mayLackEnd := c.mayLag && c.ledger.position < c.catchUp.end
+	if c.catchUp.phase != awaitsBacklog || mayLackEnd {
 		return
 	}
 	c.stopExpectingLast()

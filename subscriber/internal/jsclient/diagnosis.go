@@ -195,7 +195,5 @@ func (l Look) mayBeBehind() bool {
 	isAwaited := l.HasLoop && (!l.HasWork || c.Requests > 0)
 	mayDeliver := !l.isFull() && c.Config.ReplayPolicy == jsapi.ReplayInstant
 	hasMessages := state.Messages > 0 && (!l.HasCounts || l.count() > 0)
-	// Before its first delivery, a consumer may show the position 0, wherever it starts.
-	hasPosition := c.Delivered.Stream > 0 || c.Config.DeliverPolicy == jsapi.DeliverAll || c.Config.StartSeq == 1
-	return isAwaited && mayDeliver && hasMessages && hasPosition && c.Delivered.Stream < state.LastSeq
+	return isAwaited && mayDeliver && hasMessages && c.ShowsPosition() && c.Delivered.Stream < state.LastSeq
 }
