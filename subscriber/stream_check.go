@@ -170,10 +170,15 @@ func (r *streamReader) setObstacleLocked(kind EventKind, cause error) {
 		return
 	}
 	err := r.newObstacle(cause)
-	if r.obstacle == nil || r.obstacle.Error() != err.Error() {
+	if !r.hasObstacleLocked(err) {
 		r.obstacle = err
 		r.emit(kind, err)
 	}
+}
+
+// hasObstacleLocked reports whether a check has emitted the event for err, and has seen no repair.
+func (r *streamReader) hasObstacleLocked(err error) bool {
+	return r.obstacle != nil && r.obstacle.Error() == err.Error()
 }
 
 func (r *streamReader) newObstacle(cause error) error {

@@ -118,3 +118,15 @@ func TestAcceptedFilterDeliversEarlierSubjects(t *testing.T) {
 		log.expect(t, 1, 1, 2)
 	})
 }
+
+func TestStartDoesNotRepeatTheEventOfACheck(t *testing.T) {
+	withDurableAndWorkers(t, func(t *testing.T, p *slowPath, option subscriber.Option) {
+		r, _ := p.program(t, func(*subscriber.Msg) {}, option)
+		p.changeFilter(t, "d", "*")
+		r.expectCause(t, subscriber.EventReplayFailed, "filter_subject")
+		p.fill(t, "b", 1, 1)
+		r.expectCause(t, subscriber.EventReplayFailed, "filter_subject")
+		p.changeFilter(t, "d", "a")
+		r.expectRepair(t)
+	})
+}
