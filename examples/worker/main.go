@@ -4,6 +4,10 @@
 //	go run ./examples/worker
 //	vigil pub jobs.new 3s --jetstream
 //
+// It retries a failed job for about 4 minutes, and then moves it to the stream FAILED_JOBS:
+//
+//	vigil sub --stream FAILED_JOBS --all
+//
 // It connects to the servers in NATS_URL, or to 127.0.0.1:4222.
 package main
 
@@ -16,10 +20,16 @@ import (
 	"syscall"
 	"time"
 
+	"vigil/publisher"
 	"vigil/subscriber"
 )
 
-const maxDeliveries = 3
+const (
+	maxDeliveries = 8
+	workTimeout   = 30 * time.Second
+	storeTimeout  = 15 * time.Second
+	jobTimeout    = time.Minute // hands on a job that ignores its deadline; longer than the other two together
+)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -30,25 +40,35 @@ func main() {
 }
 
 // run calls work for each job, until ctx is done. A job can run again after a crash, so work must allow that.
-func run(ctx context.Context, url string, work func(context.Context, string) error, retryDelay time.Duration) error {
+func run(ctx context.Context, url string, work func(context.Context, string) error, firstDelay time.Duration) error {
 	sub, err := subscriber.Connect(ctx, url, subscriber.Config{OnEvent: func(e subscriber.Event) { log.Print(e) }})
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
+	pub, err := publisher.From(sub)
+	if err != nil {
+		return err
+	}
 	handle := func(m *subscriber.Msg) { // the job is acked when handle returns without a call of Retry
-		err := work(ctx, string(m.Data))
+		workCtx, cancel := context.WithTimeout(ctx, workTimeout)
+		defer cancel()
+		err := work(workCtx, string(m.Data))
 		switch {
 		case err == nil:
 			log.Printf("finished %q", m.Data)
-		case ctx.Err() != nil || m.Deliveries < maxDeliveries: // an interrupted job is never given up
-			log.Printf("will retry %q: %v", m.Data, err)
-			_ = m.Retry(retryDelay) // cannot fail in a handler of Workers
-		default:
-			log.Printf("gave up %q after %d deliveries: %v", m.Data, m.Deliveries, err)
+		case m.Deliveries >= maxDeliveries && ctx.Err() == nil: // an interrupted job is never given up
+			log.Printf("moving %q to FAILED_JOBS: %v", m.Data, err)
+			err = storeFailed(ctx, pub, m)
+		}
+		if err != nil {
+			delay := firstDelay << min(m.Deliveries-1, maxDeliveries)
+			log.Printf("will retry %q in %v: %v", m.Data, delay, err)
+			_ = m.Retry(delay) // cannot fail in a handler of Workers
 		}
 	}
-	_, err = sub.SubscribeFunc("jobs.>", handle, subscriber.Replay(subscriber.Workers("worker")), subscriber.Concurrency(4))
+	_, err = sub.SubscribeFunc("jobs.>", handle, subscriber.Replay(subscriber.Workers("worker")),
+		subscriber.Concurrency(4), subscriber.JobTimeout(jobTimeout))
 	if err != nil {
 		return err
 	}
@@ -56,6 +76,18 @@ func run(ctx context.Context, url string, work func(context.Context, string) err
 	grace, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	return sub.Drain(grace) // waits for the handlers, and sends their acks and retries
+}
+
+// storeFailed stores a job's data in a stream that the workers do not read.
+func storeFailed(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	_, err := pub.EnsureStream(ctx, publisher.StreamConfig{Name: "FAILED_JOBS", Subjects: []string{"failed.jobs.>"}})
+	if err != nil {
+		return err
+	}
+	_, err = pub.Store(ctx, "failed."+m.Subject, m.Data)
+	return err
 }
 
 // sleep stands in for your work. A job is a duration, such as 3s. Any other job fails.

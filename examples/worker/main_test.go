@@ -55,6 +55,9 @@ func startWorker(t *testing.T, b *brokertest.Broker) worker {
 	ctx, cancel := context.WithCancel(context.Background())
 	attempts := make(chan attempt, 100)
 	work := func(ctx context.Context, job string) error {
+		if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+			t.Errorf("%q has no deadline", job)
+		}
 		result := make(chan error, 1)
 		attempts <- attempt{job, result}
 		select {
@@ -65,7 +68,7 @@ func startWorker(t *testing.T, b *brokertest.Broker) worker {
 		}
 	}
 	ended := make(chan error)
-	go func() { ended <- run(ctx, b.URL(), work, 10*time.Millisecond) }()
+	go func() { ended <- run(ctx, b.URL(), work, 100*time.Microsecond) }()
 	stop := sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -91,14 +94,20 @@ func (w worker) await(t *testing.T, job string) attempt {
 	}
 }
 
-// awaitAllAcked waits until the broker has no job left for the workers.
-func awaitAllAcked(t *testing.T, b *brokertest.Broker) {
+func jetStream(t *testing.T, b *brokertest.Broker) nats.JetStreamContext {
 	t.Helper()
 	nc, err := nats.Connect(b.URL(), nats.Timeout(timeout))
 	must(t, err)
-	defer nc.Close()
+	t.Cleanup(nc.Close)
 	js, err := nc.JetStream(nats.MaxWait(timeout))
 	must(t, err)
+	return js
+}
+
+// awaitAllAcked waits until the broker has no job left for the workers.
+func awaitAllAcked(t *testing.T, b *brokertest.Broker) {
+	t.Helper()
+	js := jetStream(t, b)
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) { // an ack causes no event
 		info, err := js.ConsumerInfo("JOBS", "worker")
 		must(t, err)
@@ -119,6 +128,25 @@ func TestWorkerRetriesAndGivesUp(t *testing.T) {
 	for range maxDeliveries {
 		w.await(t, "bad").result <- errJob
 	}
+	awaitAllAcked(t, b)
+	kept, err := jetStream(t, b).GetLastMsg("FAILED_JOBS", "failed.jobs.new")
+	must(t, err)
+	if string(kept.Data) != "bad" {
+		t.Errorf("FAILED_JOBS has %q", kept.Data)
+	}
+}
+
+func TestWorkerKeepsAJobThatItCannotMove(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	_, err := jetStream(t, b).AddStream(&nats.StreamConfig{Name: "FAILED_JOBS", Subjects: []string{"failed.jobs.>"}, MaxMsgSize: 1})
+	must(t, err)
+	store(t, b, "too long")
+	w := startWorker(t, b)
+	for range maxDeliveries {
+		w.await(t, "too long").result <- errJob
+	}
+	w.await(t, "too long").result <- nil
 	awaitAllAcked(t, b)
 }
 
