@@ -42,7 +42,7 @@ func TestSubReportsAnIgnoredStart(t *testing.T) {
 		for i, flag := range []string{"--all", "--all", "--new", "--since=1h", "--start-sequence=1", "--raw"} {
 			_, notes := run(t, 0, "sub", url, "orders.>", "--durable=d", "--count=1", flag)
 			name, _, _ := strings.Cut(flag, "=")
-			isIgnored := i > 0 && flag != "--raw"
+			isIgnored := flag != "--all" && flag != "--raw"
 			if strings.Contains(notes, "has no effect") != isIgnored || strings.Contains(notes, name) != isIgnored {
 				t.Errorf("run %d with %s printed %q", i+1, flag, notes)
 			}

@@ -41,19 +41,33 @@ func (l *consumerLog) Handle(_ context.Context, record slog.Record) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	isFirst := l.flags.isDurable() && !l.hasCreated && len(l.bySubject) == 0
 	switch record.Message {
 	case "consumer created":
 		l.hasCreated = true
 		l.note(record.Time, values["text"])
+		if stored := values["stored_before"]; isFirst && !l.flags.all && stored != "0" {
+			l.note(record.Time, "the new consumer skips older messages in the stream (up to "+stored+"); "+
+				"to read them, use --all, and give --durable a new name")
+		}
 	case "consumer started":
-		existedBefore := l.flags.isDurable() && !l.hasCreated && len(l.bySubject) == 0
-		if start := l.flags.startFlag(); existedBefore && start != "" {
-			l.note(record.Time, start+" has no effect: the consumer "+values["consumer"]+" exists, and continues at its position; "+
-				"for another start, give --durable a new name")
+		if isFirst {
+			l.noteExisting(record.Time, values["consumer"])
 		}
 		l.bySubject[values["subject"]] = consumerName{values["stream"], values["consumer"]}
 	}
 	return nil
+}
+
+// noteExisting explains why a start flag does not apply to a consumer from an earlier run.
+func (l *consumerLog) noteExisting(at time.Time, consumer string) {
+	text := "the consumer " + consumer + " exists, and continues at its position"
+	switch start := l.flags.startFlag(); {
+	case l.flags.all: // no mistake: one command serves for the first run and for each restart
+		l.note(at, text)
+	case start != "":
+		l.note(at, start+" has no effect: "+text+"; for another start, give --durable a new name")
+	}
 }
 
 // consumers returns the latest consumer of each subscription that has started one.

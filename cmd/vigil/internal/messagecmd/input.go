@@ -23,7 +23,7 @@ const maxInput = 64 << 20
 type input struct {
 	reader   func() io.Reader // the first call starts a goroutine that reads
 	terminal bool
-	hint     func() // called if no input arrives for inputHintDelay; nil is allowed
+	note     func(time.Time, string)
 }
 
 // inputHintDelay is how long the command waits for standard input before it prints a hint.
@@ -46,20 +46,18 @@ func newInput(ctx context.Context, cmd *cobra.Command, f *connect.Flags) input {
 			}()
 			return r
 		}),
-		hint: func() {
-			f.PrintNote(time.Now(), "reading the message from standard input until it ends; to send an empty message, pass '' as DATA")
-		},
+		note: f.PrintNote,
 	}
 }
 
 // readAll reads everything up to the end of the input.
 func (in input) readAll() ([]byte, error) {
 	r := bufio.NewReader(in.reader())
-	if in.hint != nil {
-		hint := time.AfterFunc(inputHintDelay, in.hint)
-		_, _ = r.Peek(1) // waits for the first byte; if this fails, ReadAll below returns the error
-		hint.Stop()
-	}
+	hint := time.AfterFunc(inputHintDelay, func() {
+		in.note(time.Now(), "reading the message from standard input until it ends; to send an empty message, pass '' as DATA")
+	})
+	_, _ = r.Peek(1) // waits for the first byte; if this fails, ReadAll below returns the error
+	hint.Stop()
 	data, err := io.ReadAll(io.LimitReader(r, maxInput+1))
 	if err == nil && len(data) > maxInput {
 		err = fmt.Errorf("more than %d bytes, which is too long for one message; to send each line as a message, use --send-on newline", maxInput)
@@ -68,25 +66,4 @@ func (in input) readAll() ([]byte, error) {
 		return nil, fmt.Errorf("read standard input: %w", err)
 	}
 	return data, nil
-}
-
-// lineBuffer is the first size of the buffer for lines. It is large, because each read waits for another goroutine.
-const lineBuffer = 64 << 10
-
-// lines returns a function that returns the next line of the input, and io.EOF after the last one.
-func lines(in input) func() ([]byte, error) {
-	var scanner *bufio.Scanner
-	return func() ([]byte, error) {
-		if scanner == nil {
-			scanner = bufio.NewScanner(in.reader())
-			scanner.Buffer(make([]byte, lineBuffer), maxInput)
-		}
-		if scanner.Scan() {
-			return scanner.Bytes(), nil
-		}
-		if err := scanner.Err(); err != nil {
-			return nil, fmt.Errorf("read standard input: %w", err)
-		}
-		return nil, io.EOF
-	}
 }

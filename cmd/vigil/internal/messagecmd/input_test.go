@@ -44,6 +44,9 @@ func TestPipedInput(t *testing.T) {
 	}{
 		{"pub s.x", text, []string{text}},
 		{"pub s.x --count 2", text, []string{text, text}},
+		{"pub s.x", markUTF8 + text, []string{markUTF8 + text}},
+		{"pub s.x", markUTF16LE + "a\x00", []string{markUTF16LE + "a\x00"}},
+		{"pub s.x -", markUTF16LE + "a\x00", []string{"a"}},
 		{"pub s.x", "", []string{""}},
 		{"pub s.x --templates", "{{Count}}", []string{"1"}},
 		{"pub s.x data", text, []string{"data"}},

@@ -93,6 +93,7 @@ func (f *replyFlags) run(ctx context.Context, pattern string, args []string) err
 	if err := subject.CheckPattern(pattern); err != nil {
 		return &cli.UsageError{Err: err}
 	}
+	f.HintAtWildcards(pattern)
 	header, err := parseHeaders(f.headers)
 	if err != nil {
 		return err

@@ -27,6 +27,14 @@ func ageFlag(value *time.Duration) limitFlag[time.Duration] {
 	return limitFlag[time.Duration]{value, parseAge}
 }
 
+// maxAgeFlag also sets typed to the flag's text.
+func maxAgeFlag(value *time.Duration, typed *string) limitFlag[time.Duration] {
+	return limitFlag[time.Duration]{value, func(text string) (time.Duration, error) {
+		*typed = text
+		return parseAge(text)
+	}}
+}
+
 // sizeFlag also sets inNatsTool to the result of natsToolSize.
 func sizeFlag(value, inNatsTool *int64) limitFlag[int64] {
 	return limitFlag[int64]{value, func(text string) (int64, error) {
