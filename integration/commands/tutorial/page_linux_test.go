@@ -39,8 +39,8 @@ func (p *page) next(language string) []string {
 	return strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 }
 
-// number matches a count such as "1 message", a time of day, or a duration with its unit.
-var number = regexp.MustCompile(`\d[\d.:]*( ?m?s\b| messages?)?`)
+// number matches a message ID, a count such as "1 message", a time of day, or a duration with its unit.
+var number = regexp.MustCompile(`([\da-f-]{36}|\d[\d.:]*( ?m?s\b| messages?)?)`)
 
 // like returns a pattern for a line of output. Its numbers may differ.
 func like(line string) *regexp.Regexp {

@@ -135,6 +135,8 @@ func (r *reader) crashWithStream() {
 	output := r.page.next("text")
 	r.sub.run(commands[0])
 	r.start(commands[1:])
+	r.sub.await(output[:2]...) // an order and its header
+	output = slices.Delete(output, 1, 2)
 	r.crashByHand(output[:3])
 	resumed := r.sub.position
 	for _, line := range output[3:] { // their order depends on which client returns first
@@ -145,6 +147,7 @@ func (r *reader) crashWithStream() {
 	r.sub.interrupt()
 	r.sub.run("sleep 2") // the length of the subscriber's absence
 	r.start(r.page.next("sh"))
+	r.sub.await(r.page.next("text")...)
 	r.sub.await(output[0], output[0], output[0])
 	r.checkOrders(from)
 	r.pub.interrupt()
