@@ -7,9 +7,10 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 	"unicode/utf16"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 func inUTF16(order binary.AppendByteOrder, text string) string {
@@ -54,13 +55,13 @@ func TestLinesOfSavedFiles(t *testing.T) {
 	}
 }
 
-// A wait for more input would be a deadlock, which synctest reports.
+// A wait for more input would be a deadlock, which fails in virtual time.
 func TestLineNeedsNoLaterInput(t *testing.T) {
 	for typed, want := range map[string]string{
 		"\n": "", "a\n": "a", "\xef\n": "\xef", markUTF8 + "\n": "",
 		markUTF16LE + "a\x00\n\x00": "a", markUTF16BE + "\x00a\x00\n\xd8\x3d": "a",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			r, w := io.Pipe()
 			defer r.Close()
 			go io.WriteString(w, typed)
