@@ -127,7 +127,7 @@ func TestUnreadDataIsNoProgress(t *testing.T) {
 		defer cl.finishClosing()
 		c := newConn(cl.core, nc, server{})
 		defer c.dismiss()
-		stop := c.expectProgress(t.Context(), DefaultAttemptTimeout, false)
+		stop := c.expectProgress(t.Context(), DefaultAttemptTimeout)
 		defer stop()
 		time.Sleep(cpuWait)
 		if !c.isClosed() {
