@@ -152,9 +152,10 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 //
 // A silent broker cannot see which client dials it, so start no other client between the fault and AwaitStale.
 // A dial counts only for a client whose PING has got no PONG. If several clients have lost their connections,
-// dials count only for Vigil's subscribers and publishers, and by their number: use one client to test a
-// detection time. Other clients must then close their old connections, or move to another server. nats.go with
-// the guard closes its connection about 10 s after the fault.
+// dials count by their number for Vigil's subscribers and publishers: use one client to test a detection time.
+// Any other client must then send at least three PINGs, dial in place of the next one, and send no more.
+// The guard and the proxy do that. With their default heartbeat, AwaitStale sees it about 1 s after they have noticed.
+// It may not if the program calls Flush meanwhile, has published 256 KiB since the fault, or uses TLS 1.2.
 //
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.

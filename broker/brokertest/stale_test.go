@@ -1,8 +1,10 @@
 package brokertest_test
 
 import (
+	"net"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -202,5 +204,89 @@ func TestASpareConnectionNeedNotComeBack(t *testing.T) {
 		b.Restart(t)
 		enter(t, b)
 		b.AwaitReconnect(t)
+	})
+}
+
+// wantUnaware checks that AwaitStale times out for the client with that name.
+func wantUnaware(t *testing.T, b *brokertest.Broker, name string, within time.Duration) {
+	t.Helper()
+	r := &recorder{TB: t}
+	r.run(func(r testing.TB) { b.AwaitStale(r, brokertest.By(name), brokertest.Within(within)) })
+	if !strings.Contains(r.text.String(), `1 did not: "`+name+`"`) {
+		t.Errorf("client %s counts as having noticed: %s\n%s", name, r.text.String(), b.Timeline())
+	}
+}
+
+// The dials of a client that has noticed do not count for one that only sends PINGs.
+func TestAwaitStaleOfADeafClientNextToAHeartbeat(t *testing.T) {
+	const ms = time.Millisecond
+	for name, deaf := range map[string]struct {
+		pings           int
+		first, interval time.Duration
+		isVigil         bool
+		isAmbiguous     bool // either client may have dialed
+	}{
+		"no PING":                   {},
+		"two PINGs":                 {pings: 2, first: 1200 * ms, interval: 300 * ms},
+		"many fast PINGs":           {pings: 100, interval: 300 * ms},
+		"many slow PINGs":           {pings: 15, interval: 2000 * ms},
+		"PINGs that end early":      {pings: 3, interval: 100 * ms},
+		"PINGs that end late":       {pings: 3, interval: 2000 * ms},
+		"PINGs that end at a retry": {pings: 3, interval: 1600 * ms},
+		"fast PINGs until a retry":  {pings: 43, first: 500 * ms, interval: 100 * ms},
+		"the same PINGs":            {pings: 3, first: 900 * ms, interval: 300 * ms, isAmbiguous: true},
+		"a Flush of Vigil's client": {pings: 1, isVigil: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				other, guarded := scripted(t, b, "deaf"), scripted(t, b, "guarded")
+				if deaf.isVigil {
+					other.say(`CONNECT {"name":"deaf","lang":"go","headers":true,"no_responders":true,"verbose":false}` + "\r\n")
+					synctest.Wait()
+				}
+				ping := func(c *rawClient, n int, first, interval time.Duration) {
+					time.Sleep(first)
+					for range n {
+						c.say("PING\r\n")
+						time.Sleep(interval)
+					}
+				}
+				b.Crash(t)
+				var clients sync.WaitGroup
+				defer clients.Wait()
+				clients.Go(func() { ping(other, deaf.pings, deaf.first, deaf.interval) })
+				clients.Go(func() {
+					ping(guarded, 3, 900*ms, 300*ms)
+					for range 4 {
+						wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+						time.Sleep(3 * time.Second)
+					}
+					guarded.Conn.Close()
+				})
+				if !deaf.isAmbiguous {
+					b.AwaitStale(t, brokertest.By("guarded"), brokertest.Within(3*time.Second))
+				}
+				wantUnaware(t, b, "deaf", 20*time.Second)
+			})
+		})
+	}
+}
+
+// A slow heartbeat counts only when it has ended, although another client dials all the time.
+func TestAwaitStaleOfASlowHeartbeat(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		quick, slow := scripted(t, b, "quick"), scripted(t, b, "slow")
+		b.Crash(t)
+		quick.Conn.Close()
+		for step := range 6 { // as heartbeat.Within(10 * time.Second)
+			if step >= 3 {
+				slow.say("PING\r\n")
+			}
+			wantUnaware(t, b, "slow", 1500*time.Millisecond)
+			wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+		}
+		b.AwaitStale(t)
 	})
 }

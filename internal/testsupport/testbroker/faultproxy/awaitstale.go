@@ -10,6 +10,9 @@ import (
 	"vigil/internal/units"
 )
 
+// stalePollInterval is how often AwaitStale checks the clients. The end of a client's PINGs causes no event.
+const stalePollInterval = 100 * time.Millisecond
+
 // AwaitStale waits until all connections that faults have affected were detected as stale. This means:
 // the client has closed its connection or made another one, or the broker has sent 'Stale Connection'.
 // If name is not "", only connections of the client with that name count. Connections that were made
@@ -34,11 +37,18 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 	if noneAffected {
 		return fmt.Errorf("await stale: no connection%s was open when the broker became silent", ofClient(name))
 	}
+	poll := time.AfterFunc(stalePollInterval, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.notifyLocked()
+	})
+	defer poll.Stop()
 	var d detection
 	err := p.await(ctx, what, func() bool {
 		if p.lastFault == nil {
 			return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return (name == "" || r.name == name) && !r.staleAt.IsZero() })
 		}
+		poll.Reset(stalePollInterval)
 		p.matchMovesLocked()
 		d = newDetection(p.hitLocked(name), limit)
 		// If there are late connections, waiting is useless: their clients can no longer detect the fault.
