@@ -46,7 +46,6 @@ func Example_program0c96b1b() {
 		fmt.Println(err)
 	}
 
-	//lint:ignore SA1019 a program of that commit uses this name
 	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{Heartbeat: heartbeat.Lesson()})
 	if err != nil {
 		fmt.Println(err)
