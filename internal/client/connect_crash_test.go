@@ -151,6 +151,26 @@ func TestOvertakenAttemptLosesAndRepeatsNothing(t *testing.T) {
 	})
 }
 
+// The next server has not counted the job of the overtaken attempt. Without an UNSUB, it would send one job too many.
+func TestOvertakenAttemptCountsForTheMaximum(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		received := r.beginRestart(Config{}, withLateSubs)
+		defer r.end()
+		if err := r.client.Unsubscribe("2", 2); err != nil {
+			t.Fatal(err)
+		}
+		r.peer.conn(1).send("MSG jobs 2 1\r\na\r\n")
+		time.Sleep(11 * time.Second)
+		second := r.peer.conn(2)
+		second.send("MSG jobs 2 1\r\nb\r\n")
+		wantReceived(t, received, "a", "b")
+		if ops := second.told(); !slices.Contains(ops, "UNSUB 2 0") {
+			t.Errorf("the ended subscription stays in the queue group: %q", ops)
+		}
+	})
+}
+
 func TestCloseEndsBothAttempts(t *testing.T) {
 	for _, after := range []time.Duration{3 * time.Second, 7 * time.Second} {
 		virtualtime.Test(t, func(t *testing.T) {
