@@ -14,7 +14,7 @@ import (
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
-// Of a preloaded and a stored JWT, the later one counts. A push without an effect is refused.
+// The later JWT counts, whether it is preloaded or stored. A push without an effect is refused.
 func TestLaterJWTCounts(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		text, pair := testenv.MustGet[string](t), testenv.MustGet[nkeys.KeyPair](t)
