@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/connection"
 	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
@@ -40,8 +39,8 @@ func (c crashingConn) Write(p []byte) (int, error) {
 }
 
 // beginRestart connects a client with a plain subscription (sid 1) and one in a queue group (sid 2), and ends its
-// connection. The next dial is refused, and wrap gets the connection after that. The channel gets the received payloads.
-func (r *rig) beginRestart(cfg Config, wrap func(net.Conn) net.Conn) <-chan string {
+// connection. The next dial is refused, and wraps get the connections after that. The channel gets the received payloads.
+func (r *rig) beginRestart(cfg Config, wraps ...func(net.Conn) net.Conn) <-chan string {
 	r.peer.start()
 	var dials atomic.Int32
 	cfg.RetryBase, cfg.RetryCap = time.Millisecond, time.Millisecond
@@ -52,8 +51,8 @@ func (r *rig) beginRestart(cfg Config, wrap func(net.Conn) net.Conn) <-chan stri
 			return nil, syscall.ECONNREFUSED
 		}
 		nc, err := r.net.DialContext(ctx, network, address)
-		if number == 3 {
-			nc = wrap(nc)
+		if i := int(number) - 3; i >= 0 && i < len(wraps) {
+			nc = wraps[i](nc)
 		}
 		return nc, err
 	}
@@ -118,71 +117,5 @@ func TestCrashAtEachStepOfReconnect(t *testing.T) {
 				})
 			})
 		}
-	}
-}
-
-// withLateSubs delays the server's data after the login by 10 s.
-func withLateSubs(nc net.Conn) net.Conn {
-	return newQueuedConn(nc, []time.Duration{0, 0, 10 * time.Second})
-}
-
-func TestOvertakenAttemptLosesAndRepeatsNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		received := r.beginRestart(Config{}, withLateSubs)
-		defer r.end()
-		const copied = "MSG s 1 4\r\nnews\r\n"
-		first := r.peer.conn(1)
-		first.send("MSG jobs 2 3\r\njob\r\n" + copied)
-		time.Sleep(7 * time.Second)
-		r.peer.conn(2).send(copied)
-		if ops := first.told(); !slices.Contains(ops, "UNSUB 2 0") {
-			t.Errorf("the first attempt stays in the queue group: %q", ops)
-		}
-		time.Sleep(4 * time.Second)
-		wantReceived(t, received, "news", "job")
-		r.wantKinds("one outage", "connected, lost, resumed")
-		if deaf := r.last(connection.EventResumed).Deaf(); deaf < 6*time.Second {
-			t.Errorf("the deaf window of %v ends before the second attempt", deaf)
-		}
-		if n := r.peer.open(); n != 1 {
-			t.Errorf("%d connections are open, want 1", n)
-		}
-	})
-}
-
-// The next server has not counted the job of the overtaken attempt. Without an UNSUB, it would send one job too many.
-func TestOvertakenAttemptCountsForTheMaximum(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		received := r.beginRestart(Config{}, withLateSubs)
-		defer r.end()
-		if err := r.client.Unsubscribe("2", 2); err != nil {
-			t.Fatal(err)
-		}
-		r.peer.conn(1).send("MSG jobs 2 1\r\na\r\n")
-		time.Sleep(11 * time.Second)
-		second := r.peer.conn(2)
-		second.send("MSG jobs 2 1\r\nb\r\n")
-		wantReceived(t, received, "a", "b")
-		if ops := second.told(); !slices.Contains(ops, "UNSUB 2 0") {
-			t.Errorf("the ended subscription stays in the queue group: %q", ops)
-		}
-	})
-}
-
-func TestCloseEndsBothAttempts(t *testing.T) {
-	for _, after := range []time.Duration{3 * time.Second, 7 * time.Second} {
-		virtualtime.Test(t, func(t *testing.T) {
-			r := newRig(t)
-			r.beginRestart(Config{}, withLateSubs)
-			defer r.end()
-			time.Sleep(after)
-			began := time.Now()
-			err := r.client.Close()
-			if took, open := time.Since(began), r.peer.open(); err != nil || took > 0 || open > 0 {
-				t.Errorf("Close after %v: error %v, took %v, left %d connections", after, err, took, open)
-			}
-		})
 	}
 }

@@ -65,7 +65,10 @@ func TestReconnectToLateServer(t *testing.T) {
 		{"a refusal while the subscriptions wait", []delays{refused, {0, 0, 10 * s}, refused}, 10 * s},
 		{"a second login that is slower", []delays{refused, {0, 8 * s}, {0, 8 * s}}, 8 * s},
 		{"two logins that hang", []delays{refused, {0, time.Hour}, {0, time.Hour}, prompt}, 16 * s},
-		{"subscriptions that are always slow", []delays{refused, {0, 0, 8 * s}, {0, 0, 8 * s}}, 14 * s},
+		{"subscriptions that are always slow", []delays{refused, {0, 0, 8 * s}, {0, 0, 8 * s}}, 8 * s},
+		{"second subscriptions that hang", []delays{refused, {0, 0, 12 * s}, {0, 0, time.Hour}}, 12 * s},
+		{"second subscriptions that are slow", []delays{refused, {0, 0, time.Hour}, {0, 0, 8 * s}}, 14 * s},
+		{"subscriptions that hang twice", []delays{refused, {0, 0, time.Hour}, {0, 0, time.Hour}, prompt}, 16 * s},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

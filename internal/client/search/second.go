@@ -10,14 +10,20 @@ import (
 // second, so the attempt begins after about 6 s.
 const SecondAfter = 5500 * time.Millisecond
 
+// SecondTimeout is the longest time without progress for the second attempt. If both attempts hang, they end at about the
+// same time.
+const SecondTimeout = maxQueueTime - SecondAfter
+
 // Race is for a server that has sent INFO, and may then be silent during the login or the subscriptions.
 //
 // A busy server looks like one that has crashed. So the first attempt keeps its place in the server's queue, and one more
 // begins after a silence of SecondAfter. The failure of one attempt does not end the other.
 type Race[C any] struct {
+	// Once turns the second attempt off, as Request.Once does.
+	Once bool
 	// First must call silent about once a second, with the time since its last progress. ctx also ends when Second has worked.
 	First func(ctx context.Context, silent func(time.Duration)) (C, *Failure)
-	// Second must only log in. Without subscriptions and published messages, its connection can be closed at any time.
+	// Second makes a new connection, up to the same step as First. ctx also ends when First has worked.
 	Second func(ctx context.Context) (conn C, ok bool)
 	// Discard closes the connection of Second if both have worked.
 	Discard func(C)
@@ -43,7 +49,7 @@ func (r Race[C]) Run(ctx context.Context) (C, *Failure) {
 	})
 
 	first, failure := r.First(ctx, func(silence time.Duration) {
-		if silence >= SecondAfter {
+		if silence >= SecondAfter && !r.Once {
 			beginSecond()
 		}
 	})
