@@ -122,10 +122,11 @@ func (r *subRace) await(sent sentSubs, timeout time.Duration, silent func(time.D
 	stop()
 	switch {
 	case c.isClosed():
-		r.remove(c)
+		c.wg.Wait()
 		if errors.Is(c.loss.Err, errOverdue) {
 			c.loss.Err = errNoSubAnswer
 		}
+		r.remove(c) // other goroutines can read the loss after this
 		return c.loss
 	case c.in.hasLost.Load():
 		r.client.goUntilClosed(func(ctx context.Context) { r.endLoser(ctx, c) })

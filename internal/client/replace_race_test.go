@@ -212,3 +212,29 @@ func TestSecondAttemptAfterASpareLineWithSubscriptions(t *testing.T) {
 		}
 	})
 }
+
+// A loser that does not get its UNSUBs takes messages of the group after the deaf window.
+func TestOpenLoserPutsQueueGroupsAtRisk(t *testing.T) {
+	for _, tc := range []struct {
+		name     string
+		prepare  func(racing)
+		isAtRisk bool
+	}{
+		{"silent loser", func(racing) {}, true},
+		{"loser has left", func(r racing) { r.loser.send(lastPongs) }, false},
+		{"no queue group", func(r racing) { _ = r.client.Unsubscribe("2", 0) }, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			withEachWinner(t, func(t *testing.T, r racing) {
+				r.winner.send(newsMsg)
+				wantOp(t, r.loser, "UNSUB 2 0")
+				tc.prepare(r)
+				time.Sleep(time.Second)
+				r.confirm()
+				if got := r.last(connection.EventResumed).QueueGroupsAtRisk; got != tc.isAtRisk {
+					t.Errorf("QueueGroupsAtRisk is %v, want %v", got, tc.isAtRisk)
+				}
+			})
+		})
+	}
+}
