@@ -133,7 +133,7 @@ func TestOrderAfterLeaving(t *testing.T) {
 // The server looks paused at the loss, and is cut off later. With TLS, the guard writes to its socket meanwhile.
 func TestCutAfterAPause(t *testing.T) {
 	t.Parallel()
-	forEach(t, []clientKind{guardedTLS, behindProxy}, func(t *testing.T, _ clientKind, s *scene) {
+	forEach(t, []clientKind{guardedTLS, behindProxy}, func(t *testing.T, kind clientKind, s *scene) {
 		testenv.Must(t, s.first.Process.Freeze())
 		testenv.Eventually(t, "the loss", func() bool { return s.report().WasLost })
 		s.cut(fault.Both)
@@ -141,7 +141,10 @@ func TestCutAfterAPause(t *testing.T) {
 		s.publishUntil(s.hasMoved)
 		s.heal()
 		s.publishFor(4 * time.Second) // a socket that was only closed would send its data in this time
-		s.finish()
+		o := s.finish()
+		if kind == behindProxy && !strings.Contains(o.Events, "none taken back: the proxy") {
+			t.Error("no event has the reason for not taking messages back")
+		}
 	})
 }
 

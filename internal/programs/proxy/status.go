@@ -271,7 +271,7 @@ func (st *status) resume(s *session) {
 		g.outage.SilentServers = s.proxy.dialer.servers.silentURLs(g.server)
 		g.outage.RoutesBackAt = st.silent.RoutesBackAt(c.server.id.ID, c.since)
 		e := g.resumed(c.server, c.since)
-		e.Unconfirmed = g.server.evidence().unconfirmed
+		e.Unconfirmed = g.lost.unconfirmed()
 		if e.Unconfirmed.Messages > 0 && g.server.wasCutOff.Load() {
 			e.TakeBackErr = errNoCopy
 		}
@@ -304,6 +304,7 @@ func (st *status) end(s *session, loss *connection.Loss) *failedLogin {
 		if c.stale != nil && c.stale.loss.Cause.Stale() { // this server, too, keeps its share of a queue group
 			g.outage.Cause = c.stale.loss.Cause
 		}
+		g.lost.add(c.server)
 		st.absent.add(c.id, g, time.Now())
 	} else {
 		st.emit(noteOf(c.id.String(), "disconnected"))
@@ -367,7 +368,7 @@ func (st *status) forgetAbsent(now time.Time) {
 			advice = fmt.Sprintf("its server had closed it with '%s'", g.loss.Text)
 		}
 		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; %s", g.outage.From.Format(time.TimeOnly), advice)))
-		if n := g.server.unconfirmed(); n > 0 { // the EventLost lacks those that were published after it
+		if n := g.lost.unconfirmed().Messages; n > 0 { // the EventLost lacks those that were published after it
 			st.emit(noteOf(id.String(), errUnconfirmed(n).Error()))
 		}
 	})
