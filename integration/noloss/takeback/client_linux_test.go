@@ -58,6 +58,7 @@ type clientConfig struct {
 type Client struct {
 	events  eventlog.Log
 	publish func(subject string) error
+	toProxy recordingDialer // only behindProxy uses it
 }
 
 // Report sums up the events of a Client.
@@ -70,6 +71,12 @@ type Report struct {
 
 // Publish publishes an empty message whose subject is the number.
 func (c *Client) Publish(number int, _ *struct{}) error { return c.publish(strconv.Itoa(number)) }
+
+// Discarded returns the messages that nats.go has never written to the proxy. Other kinds of clients have none.
+func (c *Client) Discarded(_ struct{}, numbers *[]int) error {
+	*numbers = c.toProxy.discarded()
+	return nil
+}
 
 // Report fills r.
 func (c *Client) Report(_ struct{}, r *Report) error {
@@ -178,12 +185,19 @@ func (c *Client) connectPublisher(urls string, secure *tls.Config) error {
 }
 
 func (c *Client) connectThroughProxy(urls string) error {
-	p, err := proxy.Listen(proxy.Config{Servers: urls, Listen: "127.0.0.1:0", OnEvent: func(e proxy.Event) { c.events.Add(e.Event) }})
+	record := func(e proxy.Event) {
+		if e.Note != "" {
+			fmt.Fprintln(os.Stderr, e.At.Format("15:04:05.000"), e.Note)
+			return
+		}
+		c.events.Add(e.Event)
+	}
+	p, err := proxy.Listen(proxy.Config{Servers: urls, Listen: "127.0.0.1:0", OnEvent: record})
 	if err != nil {
 		return err
 	}
 	go p.Serve(context.Background())
-	return c.connectNATS(fmt.Sprint(p.Addr()))
+	return c.connectNATS(fmt.Sprint(p.Addr()), nats.SetCustomDialer(&c.toProxy))
 }
 
 func (c *Client) connectNATS(urls string, options ...nats.Option) error {

@@ -139,7 +139,7 @@ type outcome struct {
 }
 
 // finish waits until new messages arrive. It checks what must hold after every cut: no message arrives twice or after a newer
-// one, and no more are lost than the events report.
+// one, and no more are lost than the events report, except those that nats.go has never written to the proxy.
 func (s *scene) finish() outcome {
 	before := s.sent
 	s.publishUntil(func() bool {
@@ -148,8 +148,11 @@ func (s *scene) finish() outcome {
 	})
 	arrivals := s.arrivals()
 	unique := slices.Compact(slices.Sorted(slices.Values(arrivals)))
+	var discarded []int
+	s.call("Discarded", struct{}{}, &discarded)
+	discarded = slices.DeleteFunc(discarded, func(n int) bool { return n > slices.Max(unique) }) // these do not count as lost
 	o := outcome{Report: s.report(), lost: int64(slices.Max(unique) + 1 - len(unique))}
-	s.t.Logf("%d lost, %d unconfirmed, %d taken back", o.lost, o.Unconfirmed, o.TakenBack)
+	s.t.Logf("%d lost, %d unconfirmed, %d taken back; nats.go has discarded %v", o.lost, o.Unconfirmed, o.TakenBack, discarded)
 	s.t.Cleanup(func() {
 		if s.t.Failed() {
 			s.t.Logf("events:\n%s", o.Events)
@@ -158,7 +161,7 @@ func (s *scene) finish() outcome {
 	if len(arrivals) > len(unique) {
 		s.t.Errorf("%d duplicates", len(arrivals)-len(unique))
 	}
-	if o.lost > o.Unconfirmed {
+	if o.lost > o.Unconfirmed+int64(len(discarded)) {
 		s.t.Error("more messages are lost than unconfirmed")
 	}
 	for i := 1; i < len(arrivals); i++ {
