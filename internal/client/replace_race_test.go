@@ -8,6 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
 )
@@ -147,9 +148,13 @@ func TestDrainWaitsForTheLoser(t *testing.T) {
 	withEachWinner(t, func(t *testing.T, r racing) {
 		r.confirm()
 		time.AfterFunc(3*time.Second, func() { r.loser.send(jobMsg + lastPongs) })
-		if err := r.client.AwaitArrival(t.Context()); err != nil {
-			t.Fatal(err)
+		drain := func(sid string) {
+			testenv.Must(t, r.client.SendUnsub(sid))
+			testenv.Must(t, r.client.AwaitArrival(t.Context()))
 		}
+		drain("1") // it is in no queue group, and need not wait
+		wantReceived(t, r.received)
+		drain("2")
 		wantReceived(t, r.received, "job")
 	})
 }
