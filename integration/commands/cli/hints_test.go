@@ -23,6 +23,7 @@ func TestHints(t *testing.T) {
 			{"sub orders.> --durable=second --start-sequence=2 --count=1", "(up to 1)"},
 			{"sub orders.2 --durable=all --all --count=1", ""},
 			{"sub jobs.# --wait=50ms --json", "matches only itself"},
+			{"pub jobs* x", `"jobs*" is not a wildcard`},
 			{"stream add A --subjects=a* --max-age=7s", `"a*" matches only itself`},
 			{"stream add B --subjects=b.* --max-age=7 --json", "means 7 seconds"},
 			{"stream add C --subjects=c.> --max-age=0", ""},

@@ -10,15 +10,15 @@ import (
 // probably matches no message.
 func (f *Flags) HintAtWildcards(subjects ...string) {
 	for _, subject := range subjects {
-		if token, found := falseWildcard(subject); found {
+		if token, found := FalseWildcard(subject); found {
 			f.PrintNote(time.Now(), fmt.Sprintf(`hint: %q matches only itself; a wildcard is a whole token: `+
 				`* for one token, > for the rest, as in "orders.>"`, token))
 		}
 	}
 }
 
-// falseWildcard returns the first token of subject that only looks like a wildcard.
-func falseWildcard(subject string) (token string, found bool) {
+// FalseWildcard returns the first token of subject that only looks like a wildcard.
+func FalseWildcard(subject string) (token string, found bool) {
 	for token := range strings.SplitSeq(subject, ".") {
 		isPartial := len(token) > 1 && strings.ContainsAny(token, "*>")
 		levels := "/" + token + "/" // MQTT separates its levels with slashes

@@ -7,7 +7,7 @@ func TestFalseWildcard(t *testing.T) {
 		"jobs*": "jobs*", "jobs>": "jobs>", "jobs.**": "**", "jobs.#": "#", "*.+.new": "+", "jobs/#": "jobs/#",
 		"jobs.*.>": "", ">": "", "lang.c#": "", "sms.+4930": "", "chat.#go": "",
 	} {
-		if got, found := falseWildcard(subject); got != want || found != (want != "") {
+		if got, found := FalseWildcard(subject); got != want || found != (want != "") {
 			t.Errorf("%s: got %q, %t, want %q", subject, got, found, want)
 		}
 	}
