@@ -25,7 +25,7 @@ func TestSentences(t *testing.T) {
 			Next: at.Add(80 * time.Millisecond), Attempt: 2, Err: &Loss{Cause: CauseRefused}},
 		"resumed: nats://a:1: messages published from 03:04:05.678 to 03:04:08.878 may be missing": {Kind: EventResumed, Server: "nats://a:1",
 			DeafFrom: at, DeafTo: at.Add(3200 * time.Millisecond)},
-		"resumed: nats://b:1: no message was missed; queue groups may miss more, until the cluster closes its routes to the old server": {
+		"resumed: nats://b:1: no message was missed; queue groups may miss more, until the silent connection or its server's routes are closed": {
 			Kind: EventResumed, Server: "nats://b:1", QueueGroupsAtRisk: true},
 		"resumed: nats://b:1: no message was missed; the old server may not have passed on all messages that it has confirmed": {
 			Kind: EventResumed, Server: "nats://b:1", ConfirmedAtRisk: true},
