@@ -150,12 +150,12 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 // again and keeps the old connection open. It is also enough if the broker has closed the old
 // connection with 'Stale Connection'.
 //
-// A silent broker cannot see which client dials it, so start no other client between the fault and AwaitStale.
-// A dial counts only for a client whose PING has got no PONG. If several clients have lost their connections,
-// dials count by their number for Vigil's subscribers and publishers: use one client to test a detection time.
-// Any other client must then send at least three PINGs, dial in place of the next one, and send no more.
-// The guard and the proxy do that. With their default heartbeat, AwaitStale sees it about 1 s after they have noticed.
-// It may not if the program calls Flush meanwhile, has published 256 KiB since the fault, or uses TLS 1.2.
+// Vigil's clients, the guard and the proxy report a stale connection to the test broker, so each of them has its own
+// detection time. That does not work through a relay, or for a guard in another process that begins with TLS.
+//
+// Without a report, a silent broker cannot see which client dials it. So start no other client between the fault and
+// AwaitStale. A dial counts only for a client whose PING has got no PONG. If several clients have lost their
+// connections, dials count only for Vigil's subscribers and publishers, and by their number.
 //
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.
@@ -163,7 +163,7 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 // You can also call AwaitStale without a fault. It then waits until the broker has closed at least one
 // connection with 'Stale Connection'.
 //
-// With Config.DropPackets, AwaitStale fails after its timeout: the test broker cannot see that a client
+// With Config.DropPackets, AwaitStale needs a report: the test broker cannot see that a client
 // closes its connection.
 func (b *Broker) AwaitStale(t testing.TB, bounds ...Bound) {
 	t.Helper()

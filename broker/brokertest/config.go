@@ -72,10 +72,10 @@ type Backend = faultproxy.Backend
 // Reconnect is the result of AwaitReconnect: the times of the slowest client. It has the fields
 //
 //	Fault   string          the fault, such as "Crash: vanished without a FIN"
-//	Noticed time.Duration   from the fault until the client closed or replaced its old connection
+//	Noticed time.Duration   from the fault until the client reported, closed or replaced its old connection
 //	Back    time.Duration   from the fault until the client had all its subscriptions again
 //
 // Noticed is 0 if the client had nothing to detect, because Kill, Reset or Restart closed the
 // connection. It is also 0 if the client still uses its old connection. With Config.DropPackets,
-// only a new connection that gets an answer shows it.
+// only a report or a new connection that gets an answer shows it.
 type Reconnect = faultproxy.Reconnect

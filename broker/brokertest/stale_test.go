@@ -1,10 +1,10 @@
 package brokertest_test
 
 import (
+	"context"
 	"net"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,8 +12,12 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
+	"vigil/connection"
+	"vigil/guard"
+	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/publisher"
 )
 
 // passes reports whether a wait succeeds within 3 s of virtual time. The broker itself detects a stale
@@ -217,76 +221,97 @@ func wantUnaware(t *testing.T, b *brokertest.Broker, name string, within time.Du
 	}
 }
 
-// The dials of a client that has noticed do not count for one that only sends PINGs.
-func TestAwaitStaleOfADeafClientNextToAHeartbeat(t *testing.T) {
-	const ms = time.Millisecond
-	for name, deaf := range map[string]struct {
-		pings           int
-		first, interval time.Duration
-		isVigil         bool
-		isAmbiguous     bool // either client may have dialed
-	}{
-		"no PING":                   {},
-		"two PINGs":                 {pings: 2, first: 1200 * ms, interval: 300 * ms},
-		"many fast PINGs":           {pings: 100, interval: 300 * ms},
-		"many slow PINGs":           {pings: 15, interval: 2000 * ms},
-		"PINGs that end early":      {pings: 3, interval: 100 * ms},
-		"PINGs that end late":       {pings: 3, interval: 2000 * ms},
-		"PINGs that end at a retry": {pings: 3, interval: 1600 * ms},
-		"fast PINGs until a retry":  {pings: 43, first: 500 * ms, interval: 100 * ms},
-		"the same PINGs":            {pings: 3, first: 900 * ms, interval: 300 * ms, isAmbiguous: true},
-		"a Flush of Vigil's client": {pings: 1, isVigil: true},
-	} {
-		t.Run(name, func(t *testing.T) {
+// The dials of one client do not count for another, even if its PINGs look like a heartbeat's.
+func TestAwaitStaleOfAClientThatOnlyPings(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		deaf, quick := scripted(t, b, "deaf"), scripted(t, b, "quick")
+		b.Crash(t)
+		time.Sleep(900 * time.Millisecond)
+		for range 3 {
+			deaf.say("PING\r\n")
+			time.Sleep(300 * time.Millisecond)
+		}
+		quick.Conn.Close()
+		wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+		wantUnaware(t, b, "deaf", time.Minute)
+	})
+}
+
+// AwaitStale returns at the moment of each client's own loss, while the others dial. A loss counts for only one fault.
+func TestAwaitStaleHasEachDetectionTime(t *testing.T) {
+	for kind, start := range watchedClients {
+		t.Run(kind, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
-				other, guarded := scripted(t, b, "deaf"), scripted(t, b, "guarded")
-				if deaf.isVigil {
-					other.say(`CONNECT {"name":"deaf","lang":"go","headers":true,"no_responders":true,"verbose":false}` + "\r\n")
+				lost := make(chan time.Time, 16)
+				onEvent := func(e connection.Event) {
+					if e.Kind == connection.EventLost {
+						lost <- time.Now()
+					}
+				}
+				start(t, b, "slow", heartbeat.Config{Idle: time.Second, Interval: time.Second, Probes: 5}, onEvent)
+				start(t, b, "quick", heartbeat.Config{Idle: time.Second, Interval: time.Second, Probes: 1}, onEvent)
+				for range 2 {
 					synctest.Wait()
-				}
-				ping := func(c *rawClient, n int, first, interval time.Duration) {
-					time.Sleep(first)
-					for range n {
-						c.say("PING\r\n")
-						time.Sleep(interval)
+					b.Freeze(t)
+					for _, name := range []string{"quick", "slow"} {
+						b.AwaitStale(t, brokertest.By(name))
+						returned := time.Now()
+						if delay := returned.Sub(<-lost); delay != 0 {
+							t.Fatalf("AwaitStale has returned %v after the loss of %s", delay, name)
+						}
 					}
-				}
-				b.Crash(t)
-				var clients sync.WaitGroup
-				defer clients.Wait()
-				clients.Go(func() { ping(other, deaf.pings, deaf.first, deaf.interval) })
-				clients.Go(func() {
-					ping(guarded, 3, 900*ms, 300*ms)
-					for range 4 {
-						wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
-						time.Sleep(3 * time.Second)
+					b.AwaitStale(t, brokertest.By("quick"), brokertest.Within(3*time.Second))
+					if passes(t, func(t testing.TB, within brokertest.Bound) { b.AwaitStale(t, within) }) {
+						t.Error("it passed although the slow client has exceeded the limit")
 					}
-					guarded.Conn.Close()
-				})
-				if !deaf.isAmbiguous {
-					b.AwaitStale(t, brokertest.By("guarded"), brokertest.Within(3*time.Second))
+					b.Thaw(t)
+					b.AwaitReconnect(t)
+					time.Sleep(time.Minute)
 				}
-				wantUnaware(t, b, "deaf", 20*time.Second)
 			})
 		})
 	}
 }
 
-// A slow heartbeat counts only when it has ended, although another client dials all the time.
-func TestAwaitStaleOfASlowHeartbeat(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		b := brokertest.Start(t)
-		quick, slow := scripted(t, b, "quick"), scripted(t, b, "slow")
-		b.Crash(t)
-		quick.Conn.Close()
-		for step := range 6 { // as heartbeat.Within(10 * time.Second)
-			if step >= 3 {
-				slow.say("PING\r\n")
-			}
-			wantUnaware(t, b, "slow", 1500*time.Millisecond)
-			wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+// AwaitReconnect waits for the recovery of a stale connection, so its client must notice the next fault, too.
+func TestAwaitStaleRightAfterARecovery(t *testing.T) {
+	for kind, start := range watchedClients {
+		for name, d := range map[string]brokertest.Direction{"to": brokertest.ToBroker, "from": brokertest.FromBroker, "both": brokertest.Both} {
+			t.Run(kind+","+name, func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
+					b := brokertest.Start(t)
+					start(t, b, "a", heartbeat.Default(), func(connection.Event) {})
+					start(t, b, "b", heartbeat.Default(), func(connection.Event) {})
+					synctest.Wait()
+					b.BlackHole(t, d)
+					b.AwaitStale(t, brokertest.Within(5*time.Second))
+					b.Heal(t)
+					b.AwaitReconnect(t)
+					b.Crash(t)
+					wantUnaware(t, b, "a", time.Second)
+					b.AwaitStale(t, brokertest.Within(5*time.Second))
+				})
+			})
 		}
-		b.AwaitStale(t)
-	})
+	}
+}
+
+var watchedClients = map[string]startWatched{"guard": startGuarded, "publisher": startPublisher}
+
+// startWatched connects a client with a heartbeat, in memory.
+type startWatched func(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event))
+
+func startGuarded(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) {
+	guarded := guard.Option(guard.Config{Heartbeat: beat, OnEvent: onEvent, PausedWait: time.Hour})
+	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(b.URL(), nats.Name(name), nats.InProcessServer(b), guarded))
+	t.Cleanup(nc.Close)
+}
+
+func startPublisher(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) {
+	dial := func(context.Context, string, string) (net.Conn, error) { return b.InProcessConn() }
+	cfg := publisher.Config{Name: name, Heartbeat: beat, OnEvent: onEvent, Dial: dial}
+	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), cfg))
+	t.Cleanup(func() { _ = pub.Close() })
 }

@@ -14,7 +14,7 @@ import (
 type Reconnect struct {
 	// Fault is the fault, as in the timeline.
 	Fault string
-	// Noticed is the time from the fault until the client closed the old connection, or made
+	// Noticed is the time from the fault until the client reported or closed the old connection, or made
 	// another one. If several clients are affected, it is the time of the slowest one.
 	//
 	// It is 0 if the client kept its connection. It is also 0 if the time is unknown, because the

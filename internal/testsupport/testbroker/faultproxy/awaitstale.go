@@ -10,11 +10,8 @@ import (
 	"vigil/internal/units"
 )
 
-// stalePollInterval is how often AwaitStale checks the clients. The end of a client's PINGs causes no event.
-const stalePollInterval = 100 * time.Millisecond
-
 // AwaitStale waits until all connections that faults have affected were detected as stale. This means:
-// the client has closed its connection or made another one, or the broker has sent 'Stale Connection'.
+// the client has reported that, closed its connection or made another one, or the broker has sent 'Stale Connection'.
 // If name is not "", only connections of the client with that name count. Connections that were made
 // after the fault do not count, nor do connections that a fault has closed. If there was no fault,
 // AwaitStale waits until the broker has sent 'Stale Connection' on any connection.
@@ -37,18 +34,11 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 	if noneAffected {
 		return fmt.Errorf("await stale: no connection%s was open when the broker became silent", ofClient(name))
 	}
-	poll := time.AfterFunc(stalePollInterval, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.notifyLocked()
-	})
-	defer poll.Stop()
 	var d detection
 	err := p.await(ctx, what, func() bool {
 		if p.lastFault == nil {
 			return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return (name == "" || r.name == name) && !r.staleAt.IsZero() })
 		}
-		poll.Reset(stalePollInterval)
 		p.matchMovesLocked()
 		d = newDetection(p.hitLocked(name), limit)
 		// If there are late connections, waiting is useless: their clients can no longer detect the fault.

@@ -109,7 +109,9 @@ const oneRecord = 1024
 
 // Write writes data for the client.
 func (w *decryptedConn) Write(p []byte) (int, error) {
-	written, err := w.writeRecords(w.client.conn.takeAnswers(p))
+	c := w.client.conn
+	data := c.takeAnswers(p)
+	written, err := w.writeRecords(c.proxy.reports.announce(&c.fromTap, data))
 	if err != nil {
 		return min(written, len(p)), err
 	}

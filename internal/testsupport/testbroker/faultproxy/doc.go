@@ -19,7 +19,7 @@
 //
 // The broker gets one thing that its clients have not sent: a PING after each SUB, and after a connection's
 // first pull request to a consumer. Its PONG shows that the broker has accepted the subscription or the request.
-// Clients do not get this PONG.
+// Clients do not get this PONG. Their INFO also names a port for the reports of package kitreport.
 //
 // Data that was received but not yet forwarded is in a dataQueue, one for each direction. The queue
 // decides which data may be forwarded at a given time. Each connection has four goroutines: a reader and

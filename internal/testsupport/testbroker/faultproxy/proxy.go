@@ -36,6 +36,7 @@ type Proxy struct {
 	memory      *memnet.Network // for InProcessConn, even if there is a socket
 	memListener net.Listener    // listens in memory
 	addr        net.Addr
+	reports     reportReceiver
 	wg          sync.WaitGroup // accept loops, connections, and calls of Backend.LameDuck
 	publisher   publisher      // has its own lock
 	restarting  chanLock       // held during Restart and Close, so that only one broker runs
@@ -66,6 +67,7 @@ func Start(cfg Config) (*Proxy, error) {
 		publisher:    publisher{lock: newChanLock()},
 		restarting:   newChanLock(),
 	}
+	p.reports.proxy = p
 	address := memoryAddress
 	if !cfg.InMemory {
 		tcp, err := listenTCP(cfg.Port)
@@ -73,6 +75,9 @@ func Start(cfg Config) (*Proxy, error) {
 			return nil, err
 		}
 		p.tcp, address = tcp, tcp.addr().String()
+		if p.reports.listener, err = listenTCP(0); err != nil {
+			return nil, errors.Join(err, p.closeListeners())
+		}
 	}
 	if cfg.DropPackets && (cfg.InMemory || !canFilter) {
 		return nil, errors.Join(ErrNoPacketFilter, p.closeListeners())
@@ -99,6 +104,7 @@ func Start(cfg Config) (*Proxy, error) {
 	p.mu.Lock()
 	p.logEvent(nil, "listens at %s", p.URL())
 	p.mu.Unlock()
+	p.reports.start()
 	// These goroutines end when their listener is closed. Close waits for them.
 	p.wg.Go(func() { p.accept(p.memListener.Accept) })
 	if p.tcp != nil {
@@ -108,9 +114,9 @@ func Start(cfg Config) (*Proxy, error) {
 }
 
 func (p *Proxy) closeListeners() error {
-	var err error
+	err := p.reports.close()
 	if p.tcp != nil {
-		err = p.tcp.close()
+		err = errors.Join(err, p.tcp.close())
 	}
 	if p.memListener != nil {
 		err = errors.Join(err, p.memListener.Close())

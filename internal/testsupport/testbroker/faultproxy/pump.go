@@ -111,13 +111,6 @@ func (c *conn) received(d Direction, data []byte, err error) {
 	if c.state != stateClosing {
 		q.put(now, data, c.flow(d).delay)
 	}
-	switch {
-	case d == FromBroker:
-	case c.proxy.cfg.TLS:
-		c.rec.unanswered.add(now, countEncryptedPings(data))
-	default:
-		c.rec.unanswered.add(now, countPings(data))
-	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return // the deadline is from checkOrphans: the client has not closed its connection
 	}
@@ -235,6 +228,9 @@ func (c *conn) forward(d Direction, dst net.Conn, t *tap, data []byte) bool {
 	if d == FromBroker && c.proxy.cfg.TLS {
 		ops = c.takeEncrypted(len(data))
 	}
+	if d == FromBroker && t != nil {
+		data = c.proxy.reports.announce(t, data)
+	}
 	if t != nil {
 		ops = t.feed(data)
 	}
@@ -257,8 +253,6 @@ func (c *conn) forward(d Direction, dst net.Conn, t *tap, data []byte) bool {
 	}
 	if d == ToBroker {
 		c.rec.lastByte = time.Now()
-	} else {
-		c.rec.unanswered = pingSeries{since: time.Now()}
 	}
 	c.recordDeliveredLocked(d, ops)
 	return true

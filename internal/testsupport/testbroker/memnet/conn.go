@@ -154,10 +154,10 @@ func (c *Conn) SetLinger(sec int) error {
 }
 
 // LocalAddr returns the address of this end.
-func (c *Conn) LocalAddr() net.Addr { return addr(c.host.address) }
+func (c *Conn) LocalAddr() net.Addr { return addr{c.net, c.host.address} }
 
 // RemoteAddr returns the address of the other end.
-func (c *Conn) RemoteAddr() net.Addr { return addr(c.peer.host.address) }
+func (c *Conn) RemoteAddr() net.Addr { return addr{c.net, c.peer.host.address} }
 
 // SetDeadline sets the read and the write deadline.
 func (c *Conn) SetDeadline(t time.Time) error {

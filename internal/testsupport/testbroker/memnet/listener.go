@@ -63,7 +63,7 @@ func (l *listener) stop() {
 }
 
 // Addr returns the listener's address.
-func (l *listener) Addr() net.Addr { return addr(l.host.address) }
+func (l *listener) Addr() net.Addr { return addr{l.net, l.host.address} }
 
 // opError returns net.ErrClosed, wrapped like package net.
 func (l *listener) opError(op string) error {

@@ -70,7 +70,7 @@ func (n *Network) SetBuffer(bytes int) {
 // vanished, Listen brings it back.
 func (n *Network) Listen(address string) (net.Listener, error) {
 	fail := func(err error) (net.Listener, error) {
-		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: addr(address), Err: err}
+		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: addr{n, address}, Err: err}
 	}
 	name, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -101,7 +101,7 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 func (n *Network) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	c, err := n.dial(ctx, network, address)
 	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: network, Addr: addr(address), Err: err}
+		return nil, &net.OpError{Op: "dial", Net: network, Addr: addr{n, address}, Err: err}
 	}
 	return c, nil
 }
@@ -185,8 +185,11 @@ func (n *Network) wake() {
 	n.changed.Broadcast()
 }
 
-// addr implements net.Addr.
-type addr string
+// addr implements net.Addr. Addresses of different Networks are never equal.
+type addr struct {
+	net  *Network
+	text string
+}
 
 func (addr) Network() string  { return "tcp" }
-func (a addr) String() string { return string(a) }
+func (a addr) String() string { return a.text }

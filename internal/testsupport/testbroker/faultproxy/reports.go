@@ -1,0 +1,97 @@
+package faultproxy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"net"
+	"time"
+
+	"vigil/internal/kitreport"
+)
+
+// maxReport is the maximum size of a report, in bytes.
+const maxReport = 1 << 10
+
+// reportReceiver gets the reports of a proxy's clients about stale connections. Faults do not affect it.
+type reportReceiver struct {
+	proxy    *Proxy
+	listener *tcpListener // for other processes; nil with Config.InMemory
+}
+
+func (r *reportReceiver) start() {
+	kitreport.Register(r)
+	if r.listener != nil {
+		r.proxy.wg.Go(r.accept) // ends with close
+	}
+}
+
+func (r *reportReceiver) close() error {
+	kitreport.Unregister(r)
+	if r.listener == nil {
+		return nil
+	}
+	return r.listener.close()
+}
+
+func (r *reportReceiver) accept() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	for {
+		nc, err := r.listener.accept()
+		if err != nil {
+			return // closed
+		}
+		r.proxy.wg.Go(func() { r.read(ctx, nc) })
+	}
+}
+
+func (r *reportReceiver) read(ctx context.Context, nc net.Conn) {
+	defer nc.Close()
+	stop := context.AfterFunc(ctx, func() { nc.Close() })
+	defer stop()
+	var report kitreport.Report
+	err := json.NewDecoder(io.LimitReader(nc, maxReport)).Decode(&report)
+	if err == nil {
+		r.HandleReport(report)
+	}
+}
+
+// announce adds the listener's port if data is only an INFO. t is the tap that gets data next.
+func (r *reportReceiver) announce(t *tap, data []byte) []byte {
+	isInfo := t.atStart() && bytes.HasPrefix(data, []byte("INFO ")) && bytes.IndexByte(data, '\n') == len(data)-1
+	if !isInfo || r.listener == nil {
+		return data
+	}
+	return kitreport.Port(r.listener.addr().(*net.TCPAddr).Port).AddTo(data)
+}
+
+// ListensAt implements kitreport.Kit.
+func (r *reportReceiver) ListensAt(server net.Addr) bool {
+	if tcp, ok := server.(*net.TCPAddr); ok {
+		return tcp.String() == r.proxy.addr.String()
+	}
+	return server == r.proxy.memListener.Addr()
+}
+
+// HandleReport implements kitreport.Kit.
+func (r *reportReceiver) HandleReport(report kitreport.Report) {
+	p := r.proxy
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.ownConns {
+		if c.rec.remote != report.Client || c.rec.isClosed() {
+			continue
+		}
+		if report.Number > c.rec.report.Number {
+			c.rec.report = report
+		}
+		if report.State == kitreport.Stale {
+			c.rec.foundStale = cmp.Or(c.rec.foundStale, time.Now())
+			p.logEvent(c.rec, "has noticed: it reports this connection as stale")
+		}
+		p.notifyLocked()
+	}
+}
