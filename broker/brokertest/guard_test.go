@@ -25,6 +25,7 @@ import (
 	"vigil/internal/programs/proxy"
 	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
+	"vigil/subscriber"
 )
 
 // The guard and the proxy keep a stale connection for their PausedWait. They need real sockets for that.
@@ -86,14 +87,15 @@ func (s pausedSetup) test(t *testing.T) {
 	cfg := publisher.Config{Name: "publisher", TLS: s.trust(t), TLSFirst: s.IsTLSFirst}
 	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), cfg))
 	defer pub.Close()
-	b.AwaitSubscribers(t, "orders.>", 5)
+	b.AwaitSubscribers(t, "orders.>", 7)
 
 	b.Crash(t)
 	beginWork()
-	for _, name := range []string{"idle", "flushing", "publishing", "publisher"} {
+	for _, name := range []string{"idle", "flushing", "publishing", "publisher", "subscriber"} {
 		b.AwaitStale(t, brokertest.By(name), brokertest.Within(testTimeout))
 	}
 	wantUnaware(t, b, "slow", time.Second/2)
+	wantUnaware(t, b, "slow subscriber", time.Second/2)
 	wantUnaware(t, b, "deaf", time.Second/2)
 	b.Restart(t)
 	b.AwaitReconnect(t, brokertest.Within(testTimeout))
@@ -125,7 +127,7 @@ func (s pausedSetup) trust(t *testing.T) *tls.Config {
 	return trust
 }
 
-// startClients connects five subscribers. Two of them cannot notice a crash during the test.
+// startClients connects seven subscribers. Three of them cannot notice a crash during the test.
 func (s pausedSetup) startClients(t *testing.T) (beginWork func()) {
 	var work sync.WaitGroup
 	t.Cleanup(work.Wait)
@@ -143,11 +145,14 @@ func (s pausedSetup) startClients(t *testing.T) (beginWork func()) {
 		protect = withProxy
 	}
 	quick := protect(t, plain, heartbeat.Default())
-	slow := protect(t, plain, heartbeat.Config{Idle: time.Second, Interval: time.Second, Probes: 1000})
+	slowBeat := heartbeat.Config{Idle: time.Second, Interval: time.Second, Probes: 1000}
+	slow := protect(t, plain, slowBeat)
 	open("idle", quick())
 	flushing := open("flushing", quick())
 	publishing := open("publishing", quick())
 	open("slow", slow())
+	s.subscribe(t, "slow subscriber", slowBeat)
+	s.subscribe(t, "subscriber", heartbeat.Default())
 	plain.PingInterval, plain.MaxPingsOut = 300*time.Millisecond, 1<<20
 	open("deaf", plain)
 	return func() {
@@ -158,6 +163,14 @@ func (s pausedSetup) startClients(t *testing.T) (beginWork func()) {
 			}
 		})
 	}
+}
+
+// subscribe connects Vigil's own subscriber directly to the server.
+func (s pausedSetup) subscribe(t *testing.T, name string, beat heartbeat.Config) {
+	cfg := subscriber.Config{Name: name, Heartbeat: beat, PausedWait: time.Hour, TLS: s.trust(t), TLSFirst: s.IsTLSFirst}
+	sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), s.URL, cfg))
+	t.Cleanup(func() { _ = sub.Close() })
+	testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("orders.>"))
 }
 
 const setupEnv = "VIGIL_TEST_PAUSED_SETUP"
