@@ -152,6 +152,8 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 //
 // Vigil's clients, the guard and the proxy report a stale connection to the test broker, so each of them has its own
 // detection time. That does not work through a relay, or for a guard in another process that begins with TLS.
+// AwaitStale returns 50 ms after the last report, so that OnEvent can run. The client may still have its old
+// connection then: use AwaitReconnect to wait for a move to another server.
 //
 // Without a report, a silent broker cannot see which client dials it. So start no other client between the fault and
 // AwaitStale. A dial counts only for a client whose PING has got no PONG. If several clients have lost their

@@ -5,6 +5,7 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
+	"vigil/internal/kitreport"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
@@ -238,7 +240,7 @@ func TestAwaitStaleOfAClientThatOnlyPings(t *testing.T) {
 	})
 }
 
-// AwaitStale returns at the moment of each client's own loss, while the others dial. A loss counts for only one fault.
+// AwaitStale returns right after each client's own loss, while the others dial. A loss counts for only one fault.
 func TestAwaitStaleHasEachDetectionTime(t *testing.T) {
 	for kind, start := range watchedClients {
 		t.Run(kind, func(t *testing.T) {
@@ -258,7 +260,7 @@ func TestAwaitStaleHasEachDetectionTime(t *testing.T) {
 					for _, name := range []string{"quick", "slow"} {
 						b.AwaitStale(t, brokertest.By(name))
 						returned := time.Now()
-						if delay := returned.Sub(<-lost); delay != 0 {
+						if delay := returned.Sub(<-lost); delay <= 0 || delay > 50*time.Millisecond {
 							t.Fatalf("AwaitStale has returned %v after the loss of %s", delay, name)
 						}
 					}
@@ -295,6 +297,50 @@ func TestAwaitStaleRightAfterARecovery(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestAwaitStaleReturnsAfterTheEvent(t *testing.T) {
+	for kind, start := range watchedClients {
+		t.Run(kind, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				var isLost atomic.Bool
+				start(t, b, "a", heartbeat.Default(), func(e connection.Event) {
+					if e.Kind == connection.EventLost {
+						time.Sleep(time.Millisecond)
+						isLost.Store(true)
+					}
+				})
+				b.Crash(t)
+				b.AwaitStale(t)
+				if !isLost.Load() {
+					t.Error("OnEvent has not handled the loss")
+				}
+			})
+		})
+	}
+}
+
+// A test can begin the next fault when a message arrives, before the client has reported its recovery.
+func TestAwaitStaleAfterALateReportOfARecovery(t *testing.T) {
+	for name, fault := range map[string]func(*brokertest.Broker, testing.TB){"Crash": (*brokertest.Broker).Crash, "Freeze": (*brokertest.Broker).Freeze} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				c := scripted(t, b, "a")
+				report := func(s kitreport.State) { kitreport.Send(c.Conn, kitreport.PortIn(nil), s) }
+				b.Freeze(t)
+				report(kitreport.Stale)
+				b.AwaitStale(t)
+				b.Thaw(t)
+				fault(b, t)
+				time.AfterFunc(time.Millisecond, func() { report(kitreport.Watched) })
+				wantUnaware(t, b, "a", time.Second)
+				report(kitreport.Stale)
+				b.AwaitStale(t)
+			})
+		})
 	}
 }
 

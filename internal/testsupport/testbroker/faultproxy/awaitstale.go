@@ -35,7 +35,7 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 		return fmt.Errorf("await stale: no connection%s was open when the broker became silent", ofClient(name))
 	}
 	var d detection
-	err := p.await(ctx, what, func() bool {
+	isDone := func() bool {
 		if p.lastFault == nil {
 			return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return (name == "" || r.name == name) && !r.staleAt.IsZero() })
 		}
@@ -43,7 +43,8 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 		d = newDetection(p.hitLocked(name), limit)
 		// If there are late connections, waiting is useless: their clients can no longer detect the fault.
 		return len(d.late) > 0 || d.total > 0 && len(d.unaware) == 0
-	}, func() (string, []*record) {
+	}
+	describe := func() (string, []*record) {
 		switch {
 		case p.lastFault == nil:
 			return "there was no fault, and the broker has found no stale connection", p.openLocked()
@@ -54,7 +55,12 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 		}
 		return fmt.Sprintf("%d did not: %s; a client notices when its PINGs get no PONG: use a shorter PING interval, or wait longer",
 			len(d.unaware), joinSome(d.unaware, lostConn.String)), recordsOf(d.unaware)
-	})
+	}
+	err := p.await(ctx, what, isDone, describe)
+	for err == nil && time.Now().Before(d.settledAt) {
+		time.Sleep(time.Until(d.settledAt)) // not limited by ctx: the clients have noticed in time
+		err = p.await(ctx, what, isDone, describe)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -64,11 +70,11 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration
 		return p.errorLocked(fmt.Sprintf("await stale: %d of %s did not notice %s before the connection was closed for them: %s",
 			len(d.late), units.Count(d.total, "client"), d.late[0].fault.name, joinSome(d.late, lostConn.String)), recordsOf(d.late), nil)
 	case len(d.slow) > 0:
-		describe := func(l lostConn) string {
+		withTime := func(l lostConn) string {
 			return l.describe() + " after " + humantime.Seconds(l.detectedAt().Sub(l.fault.at))
 		}
 		return p.errorLocked(fmt.Sprintf("await stale: %d of %s did not notice %s within %s: %s",
-			len(d.slow), units.Count(d.total, "client"), d.slow[0].fault.name, limit, joinSome(d.slow, describe)), recordsOf(d.slow), nil)
+			len(d.slow), units.Count(d.total, "client"), d.slow[0].fault.name, limit, joinSome(d.slow, withTime)), recordsOf(d.slow), nil)
 	case len(d.closed) > 0 && len(d.closed) == d.total:
 		return fmt.Errorf("await stale: %s has closed the connections itself, so clients had nothing to detect", p.lastFault.name)
 	}

@@ -107,6 +107,8 @@ type detection struct {
 	slow    []lostConn // their clients have noticed it after the limit
 	late    []lostConn // closed by the proxy before their clients noticed a silent fault
 	closed  []lostConn // closed by a fault such as Kill
+
+	settledAt time.Time // when settleTime has passed for all reports; zero without any
 }
 
 // newDetection sorts hit. Clients must notice within limit after their fault; 0 means no limit.
@@ -116,6 +118,8 @@ func newDetection(hit []lostConn, limit time.Duration) detection {
 		switch {
 		case limit > 0 && l.detectedAt().Sub(l.fault.at) > limit:
 			d.slow = append(d.slow, l)
+		case l.sendsReports() && !l.foundStale.IsZero():
+			d.settledAt = latest(d.settledAt, latest(l.foundStale, l.fault.at).Add(settleTime))
 		case l.noticed():
 		case !l.closedByProxy:
 			d.unaware = append(d.unaware, l)

@@ -15,6 +15,12 @@ import (
 // maxReport is the maximum size of a report, in bytes.
 const maxReport = 1 << 10
 
+// settleTime is how long AwaitStale waits after a report. The client updates its status and calls OnEvent in other goroutines.
+// The report cannot wait for them, because OnEvent may wait for the test.
+//
+// If the report is older than the fault, the time begins with the fault: the report of a recovery may be on its way.
+const settleTime = 50 * time.Millisecond
+
 // reportReceiver gets the reports of a proxy's clients about stale connections. Faults do not affect it.
 type reportReceiver struct {
 	proxy    *Proxy
@@ -91,6 +97,9 @@ func (r *reportReceiver) HandleReport(report kitreport.Report) {
 		if report.State == kitreport.Stale {
 			c.rec.foundStale = cmp.Or(c.rec.foundStale, time.Now())
 			p.logEvent(c.rec, "has noticed: it reports this connection as stale")
+		}
+		if isSilent := c.state == stateOrphan || c.heldLocked(); isSilent {
+			c.rec.forgetEarlierLoss()
 		}
 		p.notifyLocked()
 	}
