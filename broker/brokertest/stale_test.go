@@ -329,7 +329,7 @@ func TestAwaitStaleAfterALateReportOfARecovery(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				c := scripted(t, b, "a")
-				report := func(s kitreport.State) { kitreport.Send(c.Conn, kitreport.PortIn(nil), s) }
+				report := func(s kitreport.State) { kitreport.Send(c.Conn, kitreport.Port{}, s) }
 				b.Freeze(t)
 				report(kitreport.Stale)
 				b.AwaitStale(t)

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,8 +50,11 @@ func Register(k Kit) { kits.Store(k, nil) }
 // Unregister undoes Register.
 func Unregister(k Kit) { kits.Delete(k) }
 
-// Port is where a test kit accepts reports. It is 0 for any other server.
-type Port uint16
+// Port is where a test kit accepts the reports about one connection. It is zero for any other server.
+type Port struct {
+	Number uint16
+	Client uint16 // the port of the connection's client, as the test kit sees it
+}
 
 // portMark and the Port begin the value of "go" in an INFO. Some client libraries would refuse a new key.
 const (
@@ -62,18 +64,21 @@ const (
 
 // AddTo returns the text of an INFO with p. An INFO without the key "go" stays as it is.
 func (p Port) AddTo(info []byte) []byte {
-	return bytes.Replace(info, []byte(goKey), fmt.Appendf(nil, "%s%d ", portMark, p), 1)
+	return bytes.Replace(info, []byte(goKey), fmt.Appendf(nil, "%s%d:%d ", portMark, p.Number, p.Client), 1)
 }
 
 // PortIn returns the Port in the text of an INFO.
 func PortIn(info []byte) Port {
-	_, rest, _ := bytes.Cut(info, []byte(portMark))
-	digits, _, _ := bytes.Cut(rest, []byte(" "))
-	port, err := strconv.ParseUint(string(digits), 10, 16)
-	if err != nil {
-		return 0
+	_, rest, found := bytes.Cut(info, []byte(portMark))
+	if !found {
+		return Port{}
 	}
-	return Port(port)
+	var p Port
+	_, err := fmt.Sscanf(string(rest), "%d:%d", &p.Number, &p.Client)
+	if err != nil {
+		return Port{}
+	}
+	return p
 }
 
 // Send reports the state of nc if its server is a test kit. port is from the server's INFO. Send waits for no I/O.
@@ -84,10 +89,10 @@ func Send(nc net.Conn, port Port, state State) {
 			return
 		}
 	}
-	if port == 0 {
+	if port.Number == 0 {
 		return
 	}
-	if address, ok := port.at(nc.RemoteAddr()); ok {
+	if address, ok := port.at(nc.LocalAddr(), nc.RemoteAddr()); ok {
 		// Owned by this call. Ends within dialTimeout.
 		go newReport(nc, state).sendTo(address)
 	}
@@ -98,11 +103,14 @@ func newReport(nc net.Conn, state State) Report {
 	return Report{Client: client, State: state, Number: lastNumber.Add(1)}
 }
 
-// at returns the address of p on the host of server. The test kit listens only on loopback, so ok is false for other hosts.
-func (p Port) at(server net.Addr) (address netip.AddrPort, ok bool) {
-	tcp, _ := server.(*net.TCPAddr)
-	host := tcp.AddrPort().Addr()
-	return netip.AddrPortFrom(host.Unmap(), uint16(p)), host.IsLoopback()
+// at returns the address of p on the host of server. ok is only true for a direct connection on loopback. A remote server
+// must not choose a local port: through a tunnel or a proxy it has a loopback address, but cannot see the client's port.
+func (p Port) at(client, server net.Addr) (address netip.AddrPort, ok bool) {
+	local, _ := client.(*net.TCPAddr)
+	remote, _ := server.(*net.TCPAddr)
+	host := remote.AddrPort().Addr()
+	isDirect := p.Client != 0 && local.AddrPort().Port() == p.Client
+	return netip.AddrPortFrom(host.Unmap(), p.Number), host.IsLoopback() && isDirect
 }
 
 const dialTimeout = 10 * time.Second

@@ -111,7 +111,7 @@ const oneRecord = 1024
 func (w *decryptedConn) Write(p []byte) (int, error) {
 	c := w.client.conn
 	data := c.takeAnswers(p)
-	written, err := w.writeRecords(c.proxy.reports.announce(&c.fromTap, data))
+	written, err := w.writeRecords(c.proxy.reports.announce(c, &c.fromTap, data))
 	if err != nil {
 		return min(written, len(p)), err
 	}

@@ -229,7 +229,7 @@ func (c *conn) forward(d Direction, dst net.Conn, t *tap, data []byte) bool {
 		ops = c.takeEncrypted(len(data))
 	}
 	if d == FromBroker && t != nil {
-		data = c.proxy.reports.announce(t, data)
+		data = c.proxy.reports.announce(c, t, data)
 	}
 	if t != nil {
 		ops = t.feed(data)

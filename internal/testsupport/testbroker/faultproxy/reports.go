@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"net/netip"
 	"time"
 
 	"vigil/internal/kitreport"
@@ -65,13 +66,18 @@ func (r *reportReceiver) read(ctx context.Context, nc net.Conn) {
 	}
 }
 
-// announce adds the listener's port if data is only an INFO. t is the tap that gets data next.
-func (r *reportReceiver) announce(t *tap, data []byte) []byte {
+// announce adds the listener's port if data is only an INFO for c. t is the tap that gets data next.
+func (r *reportReceiver) announce(c *conn, t *tap, data []byte) []byte {
 	isInfo := t.atStart() && bytes.HasPrefix(data, []byte("INFO ")) && bytes.IndexByte(data, '\n') == len(data)-1
 	if !isInfo || r.listener == nil {
 		return data
 	}
-	return kitreport.Port(r.listener.addr().(*net.TCPAddr).Port).AddTo(data)
+	client, err := netip.ParseAddrPort(c.rec.remote)
+	if err != nil {
+		return data // a client in memory needs no port
+	}
+	own := r.listener.addr().(*net.TCPAddr).AddrPort()
+	return kitreport.Port{Number: own.Port(), Client: client.Port()}.AddTo(data)
 }
 
 // ListensAt implements kitreport.Kit.
