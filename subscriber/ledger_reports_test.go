@@ -88,6 +88,24 @@ func TestLossInAPausedConsumerIsReported(t *testing.T) {
 	})
 }
 
+// The reader of one subject gets its first messages at once, so the server announces none of the lost ones.
+func TestLossAtABrieflyFullQueueIsReported(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.recreate(t, map[string]any{"max_msgs": 10})
+		release := make(chan struct{})
+		r, _ := p.program(t, func(*subscriber.Msg) { <-release }, subscriber.Replay(), subscriber.MaxPending(4, 0))
+		time.Sleep(2 * time.Second)
+		for range 50 {
+			p.fill(t, "a", 1, 1)
+			time.Sleep(subscriber.BriefDelay / 100)
+		}
+		close(release)
+		if e := r.events.Next(t, subscriber.EventCaughtUp); e.Dropped.Messages == 0 {
+			t.Error(e)
+		}
+	})
+}
+
 // The second loss waits for the interval between two reports when the subscriber ends.
 func TestLastLossIsReported(t *testing.T) {
 	for _, end := range []string{"Close", "Drain", "Config.Context"} {

@@ -136,7 +136,11 @@ func (c *cursor) checkReady(now time.Time) {
 }
 
 // endFullQueue records that the reader had no request until now, because its queue was full.
-func (c *cursor) endFullQueue(now time.Time) { c.readiness.fullUntil = now }
+// That delay never counts as brief: a burst can fill the queue and pass the stream's limit at once.
+func (c *cursor) endFullQueue(now time.Time) {
+	c.readiness.interrupt(now)
+	c.readiness.fullUntil = now
+}
 
 func (c *cursor) setRoundTrip(d time.Duration) { c.readiness.roundTrip = d }
 

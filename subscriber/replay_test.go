@@ -661,13 +661,14 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 			const all = 200
 			b.add(t, "ORDERS", map[string]any{"max_msgs": 20}, "orders.>")
 			ev := new(eventlog.Log)
+			began := time.Now() // the time until storedAt includes the round trip that the reader measures
 			sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add})
 			s, err := sub.Subscribe(c.subject, subscriber.Replay(c.opts...), subscriber.MaxPending(4, 0))
 			if err != nil {
 				t.Fatal(err)
 			}
 			b.store(t, "orders.new", 0, 10)
-			before := 0.0
+			storedAt, before := time.Now(), 0.0
 			testenv.Eventually(t, "the condition", func() bool {
 				if err := sub.Flush(within(t)); err != nil {
 					t.Fatal(err)
@@ -676,8 +677,8 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 				delivered := consumer["delivered"].(map[string]any)["consumer_seq"].(float64)
 				last := before
 				before = delivered
-				if len(c.opts) > 0 { // until the first one was delivered: it shows how many follow
-					return last > 0
+				if len(c.opts) > 0 { // its consumer waits for an ack, and a brief wait looks like a reader that keeps up
+					return last > 0 && time.Since(storedAt) > subscriber.BriefDelay+2*storedAt.Sub(began)
 				}
 				return last == delivered && consumer["num_waiting"].(float64) == 0 && consumer["num_pending"].(float64) > 0 // its queue is full, and it sends no more requests
 			})
