@@ -97,7 +97,7 @@ func TestLossAtABrieflyFullQueueIsReported(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		for range 50 {
 			p.fill(t, "a", 1, 1)
-			time.Sleep(subscriber.BriefDelay / 100)
+			time.Sleep(100 * time.Microsecond) // all together take less than briefDelay
 		}
 		close(release)
 		if e := r.events.Next(t, subscriber.EventCaughtUp); e.Dropped.Messages == 0 {

@@ -644,7 +644,8 @@ func replayWaitsForSlowLoops(t *testing.T, keep keeper) {
 	}
 }
 
-// A stream with limits drops messages before a slow loop has received them. They are counted.
+// A stream with limits drops messages before a slow loop has received them. They are counted. A reader of one subject
+// gets an exact count only if its queue was full.
 func TestReplayCountsDroppedMessages(t *testing.T) {
 	testenv.NeedAll(t)
 	keepers(t, replayCountsDroppedMessages)
@@ -658,17 +659,16 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 		t.Run(fmt.Sprint(c.subject, ", durable: ", len(c.opts) > 0), func(t *testing.T) {
 			t.Parallel()
 			b := startStreaming(t, keep)
-			const all = 200
+			const all, queueSize = 200, 4
 			b.add(t, "ORDERS", map[string]any{"max_msgs": 20}, "orders.>")
+			b.store(t, "orders.new", 0, 10) // Durable fills its queue only if it sees a backlog
 			ev := new(eventlog.Log)
-			began := time.Now() // the time until storedAt includes the round trip that the reader measures
 			sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add})
-			s, err := sub.Subscribe(c.subject, subscriber.Replay(c.opts...), subscriber.MaxPending(4, 0))
+			s, err := sub.Subscribe(c.subject, subscriber.Replay(append(c.opts, subscriber.FromBeginning())...), subscriber.MaxPending(queueSize, 0))
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.store(t, "orders.new", 0, 10)
-			storedAt, before := time.Now(), 0.0
+			before := 0.0
 			testenv.Eventually(t, "the condition", func() bool {
 				if err := sub.Flush(within(t)); err != nil {
 					t.Fatal(err)
@@ -677,10 +677,7 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 				delivered := consumer["delivered"].(map[string]any)["consumer_seq"].(float64)
 				last := before
 				before = delivered
-				if len(c.opts) > 0 { // its consumer waits for an ack, and a brief wait looks like a reader that keeps up
-					return last > 0 && time.Since(storedAt) > subscriber.BriefDelay+2*storedAt.Sub(began)
-				}
-				return last == delivered && consumer["num_waiting"].(float64) == 0 && consumer["num_pending"].(float64) > 0 // its queue is full, and it sends no more requests
+				return last >= queueSize && last == delivered && consumer["num_waiting"].(float64) == 0 && consumer["num_pending"].(float64) > 0 // its queue is full, and it sends no more requests
 			})
 			b.store(t, "orders.new", 10, all)
 			got := int64(0)
