@@ -75,7 +75,7 @@ const (
 	lastPongs = wire.PongLine + wire.PongLine // for a loser's SUBs and UNSUBs
 )
 
-func TestRaceLosesAndRepeatsNothing(t *testing.T) {
+func TestRaceKeepsJobsAndRepeatsNothing(t *testing.T) {
 	withEachWinner(t, func(t *testing.T, r racing) {
 		r.publish("queued")
 		r.winner.send(newsMsg)
@@ -190,12 +190,27 @@ func TestCloseEndsBothAttempts(t *testing.T) {
 			if hasWinner {
 				r.confirm()
 			}
-			began := time.Now()
-			err := r.client.Close()
-			if took, open := time.Since(began), r.peer.open(); err != nil || took > 0 || open > 0 {
-				t.Errorf("Close: error %v, took %v, left %d connections", err, took, open)
-			}
+			r.wantQuickClose()
 		})
+	}
+}
+
+func TestCloseBeforeTheSecondAttempt(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.beginRestart(Config{}, r.muteAtSubs)
+		defer r.end()
+		time.Sleep(3 * time.Second)
+		r.wantQuickClose()
+	})
+}
+
+func (r *rig) wantQuickClose() {
+	r.t.Helper()
+	began := time.Now()
+	err := r.client.Close()
+	if took, open := time.Since(began), r.peer.open(); err != nil || took > 0 || open > 0 {
+		r.t.Errorf("Close: error %v, took %v, left %d connections", err, took, open)
 	}
 }
 
