@@ -92,7 +92,7 @@ func (r *subRace) enterSecond(c *conn) (sent sentSubs, isNeeded bool) {
 	return r.enter(c), true
 }
 
-// sentSubs has the two ends of a connection's wait for its SUBs.
+// sentSubs is a connection that waits for the PONG after its SUBs.
 type sentSubs struct {
 	conn      *conn
 	answered  <-chan error
