@@ -76,6 +76,6 @@ type Backend = faultproxy.Backend
 //	Back    time.Duration   from the fault until the client had all its subscriptions again
 //
 // Noticed is 0 if the client had nothing to detect, because Kill, Reset or Restart closed the
-// connection. It is also 0 if the client still uses its old connection. With Config.DropPackets,
+// connection. It is also 0 if the fault ended before the client noticed it. With Config.DropPackets,
 // only a report or a new connection that gets an answer shows it.
 type Reconnect = faultproxy.Reconnect
