@@ -4,7 +4,8 @@
 //	go run ./examples/worker
 //	vigil pub jobs.new 3s --jetstream
 //
-// It retries a failed job for about 4 minutes, and then moves it to the stream FAILED_JOBS. The first such job creates it:
+// It retries a failed job for about 4 minutes, and then moves it to the stream FAILED_JOBS.
+// That stream exists only after the first such job. To read it:
 //
 //	vigil sub --stream FAILED_JOBS --all
 //
