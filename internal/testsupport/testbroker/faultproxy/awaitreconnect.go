@@ -17,9 +17,9 @@ type Reconnect struct {
 	// Noticed is the time from the fault until the client reported or closed the old connection, or made
 	// another one. If several clients are affected, it is the time of the slowest one.
 	//
-	// It is 0 if the client kept its connection. It is also 0 if the time is unknown, because the
+	// It is 0 if the client noticed nothing. It is also 0 if the time is unknown, because the
 	// proxy closed the connection first (Kill, Reset, Restart), or because the kernel drops the
-	// client's packets.
+	// packets of a client that sends no reports.
 	Noticed time.Duration
 	// Back is the time from the fault until the client had a working connection, and all its
 	// subscriptions were in effect again. Subscriptions to inboxes are ignored.
