@@ -111,6 +111,9 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 // Each one must use the same name, and have the same subscriptions and queue groups as before. In a
 // cluster, it may use any server. AwaitReconnect returns the times of the slowest client.
 //
+// Vigil's clients and the guard report when they use a connection, with the limits that AwaitStale names. So a trial
+// login does not count as a reconnect.
+//
 // Inboxes for replies are ignored. These are subjects that begin with _INBOX. If a client has sent a request with
 // the reply subject PREFIX.RANDOM or PREFIX.RANDOM.TOKEN, they are also that subject, and PREFIX.RANDOM and
 // PREFIX.RANDOM.* with any random token.

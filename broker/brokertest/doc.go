@@ -104,6 +104,9 @@
 // timer must not be used outside of its bubble. Go 1.26's race detector can crash in a bubble
 // (go.dev/issue/78156). To avoid that, use "go test -race -cpu 1".
 //
+// Virtual time stops while a goroutine waits for a mutex, and nats.go holds its mutex during a login. So a bubble can
+// hang if a fault such as Latency delays a reconnect while the program or the guard calls nats.go. Test that in real time.
+//
 // # Clients that rely on TCP
 //
 // After a Crash the kernel of this machine still acknowledges the data that a client sends. This

@@ -64,6 +64,38 @@ func TestAwaitStaleAfterAOneWayCut(t *testing.T) {
 	b.AwaitStale(t, within)
 }
 
+// On sockets, the clients also have the kernel's data, and keep the connection to a paused server.
+func TestClientsAreConnectedAfterAwaitReconnect(t *testing.T) {
+	t.Parallel()
+	var tests sync.WaitGroup
+	defer tests.Wait()
+	for server, s := range map[string]pausedSetup{
+		"nats-server": {IsNATSServer: true},
+		"TLS first":   {TLS: tls.VersionTLS13, IsTLSFirst: true},
+	} {
+		for name, o := range outages {
+			tests.Go(func() { t.Run(server+","+name, func(t *testing.T) { s.testOutage(t, o) }) })
+		}
+	}
+}
+
+func (s pausedSetup) testOutage(t *testing.T, o outage) {
+	b := s.startServer(t)
+	plain := nats.GetDefaultOptions()
+	plain.Url, plain.TLSConfig, plain.TLSHandshakeFirst = s.URL, s.trust(t), s.IsTLSFirst
+	nc := testenv.MustGet[*nats.Conn](t)(withGuard(t, plain, heartbeat.Default())().Connect())
+	defer nc.Close()
+	sub := s.subscribe(t, "subscriber", heartbeat.Default())
+	b.AwaitSubscribers(t, "orders.>", 1)
+	within := brokertest.Within(testTimeout)
+	o.begin(b, t)
+	b.AwaitStale(t, within)
+	o.end(b, t)
+	b.AwaitReconnect(t, within)
+	wantConnected(t, b, guard.Client(nc))
+	wantConnected(t, b, sub)
+}
+
 // pausedSetup describes a server and its protected clients.
 type pausedSetup struct {
 	IsNATSServer bool
@@ -166,11 +198,12 @@ func (s pausedSetup) startClients(t *testing.T) (beginWork func()) {
 }
 
 // subscribe connects Vigil's own subscriber directly to the server.
-func (s pausedSetup) subscribe(t *testing.T, name string, beat heartbeat.Config) {
+func (s pausedSetup) subscribe(t *testing.T, name string, beat heartbeat.Config) *subscriber.Subscriber {
 	cfg := subscriber.Config{Name: name, Heartbeat: beat, PausedWait: time.Hour, TLS: s.trust(t), TLSFirst: s.IsTLSFirst}
 	sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), s.URL, cfg))
 	t.Cleanup(func() { _ = sub.Close() })
 	testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("orders.>"))
+	return sub
 }
 
 const setupEnv = "VIGIL_TEST_PAUSED_SETUP"

@@ -112,6 +112,25 @@ func TestAwaitStaleWithoutClients(t *testing.T) {
 	})
 }
 
+// A PONG that is on its way completes a login during a one-way fault. The other clients must still notice that fault.
+func TestAwaitStaleAfterALoginDuringTheFault(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		old := scripted(t, b, "old")
+		late := wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+		b.Client("late").BlackHole(t, brokertest.FromBroker)
+		late.wantPrefix("INFO ")
+		late.say("CONNECT {\"name\":\"late\"}\r\nPING\r\n")
+		synctest.Wait()
+		b.BlackHole(t, brokertest.ToBroker)
+		b.Client("late").Heal(t)
+		synctest.Wait()
+		wantUnaware(t, b, "old", time.Second)
+		old.Conn.Close()
+		b.AwaitStale(t)
+	})
+}
+
 // After a freeze, some clients have new connections, and others have kept theirs.
 func TestAwaitReconnectAfterAFreeze(t *testing.T) {
 	for name, fault := range map[string]struct {
@@ -335,7 +354,7 @@ func TestAwaitStaleAfterALateReportOfARecovery(t *testing.T) {
 				b.AwaitStale(t)
 				b.Thaw(t)
 				fault(b, t)
-				time.AfterFunc(time.Millisecond, func() { report(kitreport.Watched) })
+				time.AfterFunc(time.Millisecond, func() { report(kitreport.InUse) })
 				wantUnaware(t, b, "a", time.Second)
 				report(kitreport.Stale)
 				b.AwaitStale(t)
@@ -347,17 +366,19 @@ func TestAwaitStaleAfterALateReportOfARecovery(t *testing.T) {
 var watchedClients = map[string]startWatched{"guard": startGuarded, "publisher": startPublisher}
 
 // startWatched connects a client with a heartbeat, in memory.
-type startWatched func(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event))
+type startWatched func(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) connection.Reporter
 
-func startGuarded(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) {
+func startGuarded(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) connection.Reporter {
 	guarded := guard.Option(guard.Config{Heartbeat: beat, OnEvent: onEvent, PausedWait: time.Hour})
 	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(b.URL(), nats.Name(name), nats.InProcessServer(b), guarded))
 	t.Cleanup(nc.Close)
+	return guard.Client(nc)
 }
 
-func startPublisher(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) {
+func startPublisher(t *testing.T, b *brokertest.Broker, name string, beat heartbeat.Config, onEvent func(connection.Event)) connection.Reporter {
 	dial := func(context.Context, string, string) (net.Conn, error) { return b.InProcessConn() }
 	cfg := publisher.Config{Name: name, Heartbeat: beat, OnEvent: onEvent, Dial: dial}
 	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), cfg))
 	t.Cleanup(func() { _ = pub.Close() })
+	return pub
 }

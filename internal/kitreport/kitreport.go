@@ -1,8 +1,10 @@
-// Package kitreport lets Vigil's clients, the guard and the proxy report a stale connection to the test kit.
+// Package kitreport lets Vigil's clients, the guard and the proxy report the state of a connection to the test kit.
 //
-// They keep such a connection open, and a silent broker cannot see which client dials it. The connection itself cannot
-// carry the report: its buffers may be full, and a crashed broker decrypts nothing. So a test kit in the same process gets
-// a call, and one in another process names a port in its INFO. Other servers get nothing.
+// The traffic does not show that state. They keep a stale connection open, and a silent broker cannot see which client dials
+// it. They also log in on connections that they never use.
+//
+// The connection itself cannot carry a report: its buffers may be full, and a crashed broker decrypts nothing. So a test kit
+// in the same process gets a call, and one in another process names a port in its INFO. Other servers get nothing.
 package kitreport
 
 import (
@@ -21,11 +23,14 @@ type State string
 
 // The states.
 const (
-	Watched State = "watched" // the connection is new, or works again
-	Stale   State = "stale"
+	Connecting State = "connecting" // the client logs in, or restores its subscriptions
+	Standby    State = "standby"    // a trial login or a spare line, while the client has another connection
+	InUse      State = "in use"     // the client is connected, or the stale connection works again
+	Stale      State = "stale"
 )
 
-// Report is about one connection. A Port gets each Report as JSON, on a new TCP connection.
+// Report is about one connection. A Port gets each Report as JSON, on a new TCP connection. The kit closes that
+// connection when it has handled the Report.
 type Report struct {
 	Client string `json:"client"` // the client's address
 	State  State  `json:"state"`
@@ -83,19 +88,32 @@ func PortIn(info []byte) Port {
 
 // Send reports the state of nc if its server is a test kit. port is from the server's INFO. Send waits for no I/O.
 func Send(nc net.Conn, port Port, state State) {
-	for key := range kits.Range {
-		if k := key.(Kit); k.ListensAt(nc.RemoteAddr()) {
-			k.HandleReport(newReport(nc, state))
-			return
-		}
-	}
-	if port.Number == 0 {
-		return
-	}
-	if address, ok := port.at(nc.LocalAddr(), nc.RemoteAddr()); ok {
-		// Owned by this call. Ends within dialTimeout.
+	if kit := findKit(nc); kit != nil {
+		kit.HandleReport(newReport(nc, state))
+	} else if address, ok := port.addressFor(nc); ok {
+		// Owned by this call. Ends within sendTimeout.
 		go newReport(nc, state).sendTo(address)
 	}
+}
+
+// SendFirst is like Send, but waits until the test kit has the report. Call it between INFO and CONNECT: without a report,
+// the kit counts a login as a reconnect.
+func SendFirst(nc net.Conn, port Port, state State) {
+	if kit := findKit(nc); kit != nil {
+		kit.HandleReport(newReport(nc, state))
+	} else if address, ok := port.addressFor(nc); ok {
+		newReport(nc, state).sendTo(address)
+	}
+}
+
+// findKit returns the server of nc if that is a Kit, or else nil.
+func findKit(nc net.Conn) Kit {
+	for key := range kits.Range {
+		if kit := key.(Kit); kit.ListensAt(nc.RemoteAddr()) {
+			return kit
+		}
+	}
+	return nil
 }
 
 func newReport(nc net.Conn, state State) Report {
@@ -103,24 +121,30 @@ func newReport(nc net.Conn, state State) Report {
 	return Report{Client: client, State: state, Number: lastNumber.Add(1)}
 }
 
-// at returns the address of p on the host of server. ok is only true for a direct connection on loopback. A remote server
-// must not choose a local port: through a tunnel or a proxy it has a loopback address, but cannot see the client's port.
-func (p Port) at(client, server net.Addr) (address netip.AddrPort, ok bool) {
-	local, _ := client.(*net.TCPAddr)
-	remote, _ := server.(*net.TCPAddr)
+// addressFor returns the address of p on the host of nc's server. ok is only true for a direct connection on loopback. A remote
+// server must not choose a local port: through a tunnel or a proxy it has a loopback address, but cannot see the client's port.
+func (p Port) addressFor(nc net.Conn) (address netip.AddrPort, ok bool) {
+	if p.Number == 0 {
+		return netip.AddrPort{}, false
+	}
+	local, _ := nc.LocalAddr().(*net.TCPAddr)
+	remote, _ := nc.RemoteAddr().(*net.TCPAddr)
 	host := remote.AddrPort().Addr()
 	isDirect := p.Client != 0 && local.AddrPort().Port() == p.Client
 	return netip.AddrPortFrom(host.Unmap(), p.Number), host.IsLoopback() && isDirect
 }
 
-const dialTimeout = 10 * time.Second
+const sendTimeout = 10 * time.Second
 
 // sendTo ignores errors: the test kit may have ended. If it has not, its wait fails and names the client.
 func (r Report) sendTo(address netip.AddrPort) {
-	nc, err := net.DialTimeout("tcp", address.String(), dialTimeout)
+	dialer := net.Dialer{Deadline: time.Now().Add(sendTimeout)}
+	nc, err := dialer.Dial("tcp", address.String())
 	if err != nil {
 		return
 	}
 	defer nc.Close()
+	_ = nc.SetDeadline(dialer.Deadline)
 	_ = json.NewEncoder(nc).Encode(r)
+	_, _ = nc.Read(make([]byte, 1)) // returns when the kit closes nc
 }

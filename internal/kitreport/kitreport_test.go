@@ -1,6 +1,8 @@
 package kitreport
 
 import (
+	"bytes"
+	"encoding/json"
 	"net"
 	"testing"
 )
@@ -33,6 +35,58 @@ func TestPortIn(t *testing.T) {
 	}
 }
 
+func FuzzPortIn(f *testing.F) {
+	f.Add([]byte(`go1.26"}`), port.Number, port.Client)
+	f.Add([]byte(portMark+"70000:-1"), uint16(65535), uint16(0))
+	f.Fuzz(func(t *testing.T, text []byte, number, client uint16) {
+		if got := PortIn(text); got != (Port{}) && !bytes.Contains(text, []byte(portMark)) {
+			t.Errorf("got %d from a text without the mark", got)
+		}
+		want := Port{Number: number, Client: client}
+		info := want.AddTo(append([]byte("{"+goKey), text...))
+		if got := PortIn(info); got != want {
+			t.Errorf("%q: got %d, want %d", info, got, want)
+		}
+	})
+}
+
+// addressedConn has only addresses.
+type addressedConn struct {
+	net.Conn
+	local, remote net.Addr
+}
+
+func (c addressedConn) LocalAddr() net.Addr  { return c.local }
+func (c addressedConn) RemoteAddr() net.Addr { return c.remote }
+
+func TestSendFirstWaitsForTheKit(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	handled := make(chan Report, 1)
+	go func() {
+		nc, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer nc.Close()
+		var r Report
+		_ = json.NewDecoder(nc).Decode(&r) // the test checks r
+		handled <- r
+	}()
+	kit := listener.Addr().(*net.TCPAddr)
+	nc := addressedConn{local: &net.TCPAddr{IP: kit.IP, Port: 5000}, remote: kit}
+	SendFirst(nc, Port{Number: uint16(kit.Port), Client: 5000}, Standby)
+	if len(handled) == 0 {
+		t.Fatal("SendFirst has returned before the kit had the report")
+	}
+	if got := <-handled; got.Client != "127.0.0.1:5000" || got.State != Standby {
+		t.Errorf("the kit got %+v", got)
+	}
+}
+
 func TestReportsNeedADirectConnectionOnLoopback(t *testing.T) {
 	client, loopback := &net.TCPAddr{Port: 5000}, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
 	for name, c := range map[string]struct {
@@ -45,7 +99,7 @@ func TestReportsNeedADirectConnectionOnLoopback(t *testing.T) {
 		"no TCP":          {&net.UnixAddr{}, &net.UnixAddr{}, false},
 		"no addresses":    {},
 	} {
-		if _, ok := port.at(c.client, c.server); ok != c.want {
+		if _, ok := port.addressFor(addressedConn{local: c.client, remote: c.server}); ok != c.want {
 			t.Errorf("%s: got %t, want %t", name, ok, c.want)
 		}
 	}

@@ -85,7 +85,7 @@ func (p *Proxy) awaitReconnectAfter(ctx context.Context, a *affectedConns, name 
 		if i := slices.IndexFunc(m.pairs, lacksPong); i >= 0 && len(m.missing) == 0 {
 			return "a client waits for the PONG after its SUBs", []*record{m.pairs[i].working.record}
 		}
-		return explainMissing(m.missing, m.free) + p.obstacleLocked(), affectedRecords(m.missing, m.free)
+		return explainMissing(m.missing, m.free) + p.explainUnusedLocked(m.missing) + p.obstacleLocked(), affectedRecords(m.missing, m.free)
 	})
 	backAt := time.Now()
 	if err == nil {

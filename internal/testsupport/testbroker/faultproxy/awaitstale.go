@@ -25,7 +25,7 @@ import (
 func (p *Proxy) AwaitStale(ctx context.Context, name string, limit time.Duration) error {
 	p.mu.Lock()
 	a, own := p.lastFault, p.ownFault
-	noneAffected := p.silentLocked() && (own == nil || p.connectedSinceLocked(own) || len(p.hitLocked(name)) == 0)
+	noneAffected := p.silentLocked() && (own == nil || own.isOver || len(p.hitLocked(name)) == 0)
 	what := "a connection" + ofClient(name) + " to be found stale"
 	if a != nil {
 		what = fmt.Sprintf("%s to notice that the broker is silent (%s)", clientsText(len(p.hitLocked(name)), name), a.name)
@@ -98,9 +98,4 @@ func (p *Proxy) hitLocked(name string) []lostConn {
 		}
 	}
 	return hit
-}
-
-// connectedSinceLocked reports whether any client has connected to this broker since the fault a.
-func (p *Proxy) connectedSinceLocked(a *affectedConns) bool {
-	return slices.ContainsFunc(p.recordsLocked(), func(r *record) bool { return r.server == p.name && r.handshakeNumber > a.handshakes && r.gotPong })
 }

@@ -22,7 +22,7 @@ const maxReport = 1 << 10
 // If the report is older than the fault, the time begins with the fault: the report of a recovery may be on its way.
 const settleTime = 50 * time.Millisecond
 
-// reportReceiver gets the reports of a proxy's clients about stale connections. Faults do not affect it.
+// reportReceiver gets the reports of a proxy's clients about their connections. Faults do not affect it.
 type reportReceiver struct {
 	proxy    *Proxy
 	listener *tcpListener // for other processes; nil with Config.InMemory

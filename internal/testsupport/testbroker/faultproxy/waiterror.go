@@ -180,6 +180,18 @@ func explainMissing(missing, free []lostConn) string {
 	return fmt.Sprintf("%d %s not: %s", len(missing), are, joinSome(missing, func(l lostConn) string { return l.describe() + " " + l.reason(free) }))
 }
 
+// explainUnusedLocked names a new connection of a missing client that is not in use yet, as the end of a sentence. It returns
+// "" if there is none.
+func (p *Proxy) explainUnusedLocked(missing []lostConn) string {
+	for _, r := range p.openLocked() {
+		isUnused := r.gotPong && !r.noticed() && !r.mayBeInUse()
+		if isUnused && slices.ContainsFunc(missing, func(l lostConn) bool { return l.name == r.name }) {
+			return "; " + r.describe() + " has logged in, but does not use that connection yet"
+		}
+	}
+	return ""
+}
+
 // reason explains why a lost connection was not replaced. free are the working connections that
 // replace no lost one.
 func (l lostConn) reason(free []lostConn) string {
