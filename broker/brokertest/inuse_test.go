@@ -119,3 +119,27 @@ func TestAwaitReconnectWaitsUntilAConnectionIsInUse(t *testing.T) {
 		})
 	}
 }
+
+func TestStandbyWithTheSubscriptionsIsAReconnect(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		scripted(t, b, "a").subscribe("orders")
+		b.AwaitConnect(t).BlackHole(t, brokertest.Both)
+		spare := scripted(t, b, "a")
+		kitreport.Send(spare.Conn, kitreport.Port{}, kitreport.Standby)
+		spare.subscribe("orders")
+		b.AwaitReconnect(t, brokertest.Within(time.Second))
+	})
+}
+
+func TestIdleStandbyNeedsNoReplacement(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		scripted(t, b, "a")
+		trial := scripted(t, b, "a")
+		kitreport.Send(trial.Conn, kitreport.Port{}, kitreport.Standby)
+		b.Reset(t)
+		scripted(t, b, "a")
+		b.AwaitReconnect(t, brokertest.Within(time.Second))
+	})
+}
