@@ -1,7 +1,7 @@
 // Package kitreport lets Vigil's clients, the guard and the proxy report the state of a connection to the test kit.
 //
-// The traffic does not show that state. They keep a stale connection open, and a silent broker cannot see which client dials
-// it. They also log in on connections that they never use.
+// The traffic does not show that state. Clients keep a stale connection open, and a silent broker cannot see which client dials
+// it. Clients also log in on connections that they never use.
 //
 // The connection itself cannot carry a report: its buffers may be full, and a crashed broker decrypts nothing. So a test kit
 // in the same process gets a call, and one in another process names a port in its INFO. Other servers get nothing.
