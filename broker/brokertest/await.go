@@ -112,9 +112,9 @@ func (b *Broker) AwaitSubscribers(t testing.TB, subject string, n int, bounds ..
 // cluster, it may use any server. AwaitReconnect returns the times of the slowest client.
 //
 // Vigil's clients and the guard report when they use a connection, so a login on an unused one does not count. A move
-// from a silent server can thus take the client's PausedWait. A subscriber's second connection counts once it has all the
-// subscriptions, even if the status is still "reconnecting". There are no reports through a relay, or from a guard in another
-// process that begins with TLS.
+// from a silent server can thus take the client's PausedWait. The status can still be "reconnecting" if the new connection
+// has already received messages, or is a subscriber's second one. There are no reports through a relay, or from a guard in
+// another process that begins with TLS.
 //
 // Inboxes for replies are ignored. These are subjects that begin with _INBOX. If a client has sent a request with
 // the reply subject PREFIX.RANDOM or PREFIX.RANDOM.TOKEN, they are also that subject, and PREFIX.RANDOM and

@@ -124,11 +124,13 @@ func TestStandbyWithTheSubscriptionsIsAReconnect(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "a").subscribe("orders")
-		b.AwaitConnect(t).BlackHole(t, brokertest.Both)
-		spare := scripted(t, b, "a")
-		kitreport.Send(spare.Conn, kitreport.Port{}, kitreport.Standby)
-		spare.subscribe("orders")
+		b.AwaitConnect(t).Crash(t)
+		startStandby(t, b).subscribe("orders")
 		b.AwaitReconnect(t, brokertest.Within(time.Second))
+		b.Reset(t)
+		if passes(t, func(t testing.TB, within brokertest.Bound) { b.AwaitReconnect(t, within) }) {
+			t.Error("it passed although the client has lost both connections")
+		}
 	})
 }
 
@@ -136,10 +138,48 @@ func TestIdleStandbyNeedsNoReplacement(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "a")
-		trial := scripted(t, b, "a")
-		kitreport.Send(trial.Conn, kitreport.Port{}, kitreport.Standby)
+		startStandby(t, b)
 		b.Reset(t)
 		scripted(t, b, "a")
 		b.AwaitReconnect(t, brokertest.Within(time.Second))
 	})
+}
+
+// A subscriber keeps its standby connection for a while after a doubt, and does not replace it.
+func TestStandbyWithSubscriptionsNeedsNoReplacement(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		scripted(t, b, "a").subscribe("orders")
+		b.Freeze(t)
+		b.Thaw(t)
+		startStandby(t, b).subscribe("orders")
+		b.AwaitReconnect(t)
+		b.Reset(t)
+		scripted(t, b, "a").subscribe("orders")
+		b.AwaitReconnect(t, brokertest.Within(time.Second))
+	})
+}
+
+// A full queue can stop a client's reader before the PONG that ends its reconnect.
+func TestConnectionWithMessagesIsInUse(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		scripted(t, b, "a").subscribe("orders")
+		b.Reset(t)
+		next := scripted(t, b, "a")
+		kitreport.Send(next.Conn, kitreport.Port{}, kitreport.Connecting)
+		next.subscribe("orders")
+		if passes(t, func(t testing.TB, within brokertest.Bound) { b.AwaitReconnect(t, within) }) {
+			t.Error("it passed before the first message")
+		}
+		b.Publish(t, "orders", nil)
+		b.AwaitReconnect(t, brokertest.Within(time.Second))
+	})
+}
+
+// startStandby makes a standby connection of the client "a".
+func startStandby(t *testing.T, b *brokertest.Broker) *rawClient {
+	c := scripted(t, b, "a")
+	kitreport.Send(c.Conn, kitreport.Port{}, kitreport.Standby)
+	return c
 }

@@ -24,8 +24,8 @@ type State string
 // The states.
 const (
 	Connecting State = "connecting" // the client logs in, or restores its subscriptions
-	Standby    State = "standby"    // a trial login or a spare line, while the client has another connection
-	InUse      State = "in use"     // the client is connected, or the stale connection works again
+	Standby    State = "standby"    // a trial login or a temporary spare line, which the client will not replace
+	InUse      State = "in use"     // the client's own line or its permanent spare line works
 	Stale      State = "stale"
 )
 

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"vigil/internal/kitreport"
 )
 
 // This file decides which of the connections that a fault has affected must be replaced by their
@@ -50,6 +48,8 @@ type affectedConns struct {
 	// replaced yet.
 	expected []lostConn
 	idRange  map[string][2]int // lowest and highest id in expected, by client name
+	// standbys are the connections that their clients reported as standby connections, unless they replace a lost one.
+	standbys map[*record]bool
 	// isOver is set by a later fault that affects no connection, if clients had connected in between. A login alone does
 	// not show the end of a fault: its PONG may have been on its way when the fault began.
 	isOver bool
@@ -142,20 +142,24 @@ func newDetection(hit []lostConn, limit time.Duration) detection {
 const spareMaxAge = 100 * time.Millisecond
 
 // isSpare reports whether a connection need not be replaced, because its client had more than it needs.
-// A spare connection has not subscribed or published, and its client has others. There are two kinds:
+// Unless its client reports that, a spare connection has not subscribed or published, and its client has others.
+// There are two kinds:
 //
-//   - A standby connection, which Vigil's clients open while they suspect the broker. They report it.
-//     Through a relay, they are recognized by the field mutual_ms of their CONNECT, or because they close
-//     the connection within spareMaxAge.
+//   - A standby connection, which Vigil's clients open while they suspect the broker. These clients
+//     are recognized by the field mutual_ms of their CONNECT, or because they close the connection
+//     within spareMaxAge.
 //   - A connection whose handshake was delayed by a fault. The client may have abandoned it and
 //     connected again.
 func (a *affectedConns) isSpare(l lostConn) bool {
+	if a.standbys[l.record] {
+		return true
+	}
 	if !l.idle {
 		return false
 	}
 	silentFault := l.fault != nil && l.fault.silent()
 	closedAtOnce := silentFault && !l.clientClosed.IsZero() && l.clientClosed.Sub(l.fault.at) < spareMaxAge
-	standby := l.report.State == kitreport.Standby || l.library.reportsSilence || closedAtOnce
+	standby := l.library.reportsSilence || closedAtOnce
 	ids := a.idRange[l.name]
 	hasOlder, hasOthers := ids[0] < l.id, ids[0] != ids[1]
 	return standby && hasOlder || l.delayed && hasOthers

@@ -181,7 +181,7 @@ func explainMissing(missing, free []lostConn) string {
 }
 
 // explainUnusedLocked names a new connection of a missing client that is not in use yet, as the end of a sentence. It returns
-// "" if there is none.
+// "" without such a connection.
 func (p *Proxy) explainUnusedLocked(missing []lostConn) string {
 	for _, r := range p.openLocked() {
 		isUnused := r.gotPong && !r.noticed() && !r.mayBeInUse()
