@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -48,8 +49,9 @@ func TestSettleWaitsForResend(t *testing.T) {
 			t.Errorf("Settle: %v", err)
 		}
 		time.Sleep(10 * time.Second)
-		if got, _ := r.peer.conn(1).payloads(); len(got) != 1 {
-			t.Errorf("the next connection has sent %q", got)
+		got, err := r.peer.lately() // two dials can succeed at once, and either may win
+		if err != nil || !slices.Equal(got, []string{"1"}) {
+			t.Errorf("the new connections have sent %q: %v", got, err)
 		}
 	})
 }
