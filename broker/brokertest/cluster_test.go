@@ -11,6 +11,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
+	"vigil/internal/testsupport/testenv"
+	"vigil/subscriber"
 )
 
 // briefly is the limit of a wait that must fail.
@@ -113,6 +115,17 @@ func TestSecondConnectionTakesOver(t *testing.T) {
 	wantFailure(t, "1 is not", func(t testing.TB) { servers[0].AwaitReconnect(t, briefly) })
 	join(t, servers[2], "app")
 	servers[0].AwaitReconnect(t)
+}
+
+func TestPermanentSecondLineIsAwaited(t *testing.T) {
+	t.Parallel()
+	servers := natstest.StartCluster(t, 2)
+	sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), servers[0].URL(), subscriber.Config{}))
+	defer sub.Close()
+	testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("orders.>", subscriber.Redundant()))
+	servers[0].AwaitSubscribers(t, "orders.>", 2)
+	servers[1].Kill(t)
+	wantFailure(t, "1 is not", func(t testing.TB) { servers[1].AwaitReconnect(t, briefly) })
 }
 
 // A replica at a healthy server reconnects. That is not the move of the replica at the crashed server.
