@@ -65,6 +65,23 @@ func TestClientIsConnectedAfterAwaitReconnect(t *testing.T) {
 	}
 }
 
+// Without its report, the second publisher would look like a standby connection of the first one.
+func TestIdleClientsWithOneNameAreAllAwaited(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		first := startPublisher(t, b, "a", heartbeat.Default(), func(connection.Event) {})
+		second := startPublisher(t, b, "a", heartbeat.Default(), func(connection.Event) {})
+		for range 2 {
+			b.Crash(t)
+			b.AwaitStale(t)
+			b.Restart(t)
+			b.AwaitReconnect(t)
+			wantConnected(t, b, first)
+			wantConnected(t, b, second)
+		}
+	})
+}
+
 // slowTrial connects to a broker in memory. Its second connection, the guard's trial login, reads slowly.
 type slowTrial struct {
 	broker *brokertest.Broker

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"vigil/internal/kitreport"
 )
 
 // This file decides which of the connections that a fault has affected must be replaced by their
@@ -48,8 +50,8 @@ type affectedConns struct {
 	// replaced yet.
 	expected []lostConn
 	idRange  map[string][2]int // lowest and highest id in expected, by client name
-	// standbys are the connections that their clients reported as standby connections, unless they replace a lost one.
-	standbys map[*record]bool
+	// reported has the states that the clients had reported when the fault began.
+	reported map[*record]kitreport.State
 	// isOver is set by a later fault that affects no connection, if clients had connected in between. A login alone does
 	// not show the end of a fault: its PONG may have been on its way when the fault began.
 	isOver bool
@@ -142,8 +144,8 @@ func newDetection(hit []lostConn, limit time.Duration) detection {
 const spareMaxAge = 100 * time.Millisecond
 
 // isSpare reports whether a connection need not be replaced, because its client had more than it needs.
-// Unless its client reports that, a spare connection has not subscribed or published, and its client has others.
-// There are two kinds:
+// The client's report decides that. Without one, a spare connection has not subscribed or published, and its
+// client has others. There are two kinds:
 //
 //   - A standby connection, which Vigil's clients open while they suspect the broker. These clients
 //     are recognized by the field mutual_ms of their CONNECT, or because they close the connection
@@ -151,7 +153,7 @@ const spareMaxAge = 100 * time.Millisecond
 //   - A connection whose handshake was delayed by a fault. The client may have abandoned it and
 //     connected again.
 func (a *affectedConns) isSpare(l lostConn) bool {
-	if a.standbys[l.record] {
+	if a.reported[l.record] == kitreport.Standby {
 		return true
 	}
 	if !l.idle {
@@ -162,6 +164,9 @@ func (a *affectedConns) isSpare(l lostConn) bool {
 	standby := l.library.reportsSilence || closedAtOnce
 	ids := a.idRange[l.name]
 	hasOlder, hasOthers := ids[0] < l.id, ids[0] != ids[1]
+	if a.reported[l.record] == kitreport.InUse && !closedAtOnce {
+		return false
+	}
 	return standby && hasOlder || l.delayed && hasOthers
 }
 
