@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 4 * * 1" # every Monday
 
 permissions:
   contents: read
 
 jobs:
   linux:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -27,6 +30,7 @@ jobs:
         run: sudo env "PATH=$PATH" .ci/run
 
   quick:
+    if: github.event_name != 'schedule'
     strategy:
       fail-fast: false
       matrix:
@@ -41,3 +45,18 @@ jobs:
           check-latest: true
       - name: Run the quick tests
         run: go test -count=1 ./...
+
+  # An upstream release can fail this job without a change in Vigil, so it does not judge pull requests.
+  newest:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+      - name: Allow network namespaces to ordinary users
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Run the tests with the newest NATS modules
+        run: .ci/newest
