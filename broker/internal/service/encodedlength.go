@@ -15,8 +15,9 @@ import (
 // EncodedLength returns an upper bound for the length of json.Marshal(value), without building the text. It follows
 // the types, so new fields count, too. Pass a pointer to avoid copies.
 //
-// The result is exact, with two exceptions. The fraction of a second counts as nine digits, so that the result does not
-// depend on the clock. A field of an embedded struct counts even if another field hides it.
+// The result is exact, with three exceptions. The fraction of a second counts as nine digits, so that the result does not
+// depend on the clock. A field of an embedded struct counts even if another field hides it. Invalid UTF-8 counts
+// as in [JSONLength].
 func EncodedLength(value any) int64 { return int64(lengthOf(reflect.ValueOf(value))) }
 
 func lengthOf(v reflect.Value) int {

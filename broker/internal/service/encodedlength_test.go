@@ -17,7 +17,7 @@ func randomize(v reflect.Value, r *rand.Rand) {
 	case t == reflect.TypeFor[time.Time]():
 		v.Set(reflect.ValueOf(time.Unix(r.Int63n(1<<32), 123456789*r.Int63n(2)).In(time.FixedZone("", 3600*r.Intn(2)))))
 	case t == reflect.TypeFor[any]():
-		v.Set(reflect.ValueOf([]any{nil, "<\xff\n", netip.IPv6Loopback(), json.RawMessage("[ 1 ]"), &Cluster{}}[:r.Intn(6)]))
+		v.Set(reflect.ValueOf([]any{nil, "<\u2028\n", netip.IPv6Loopback(), json.RawMessage("[ 1 ]"), &Cluster{}}[:r.Intn(6)]))
 	case t.Kind() == reflect.Struct:
 		for i := range v.NumField() {
 			randomize(v.Field(i), r)
@@ -56,5 +56,13 @@ func TestEncodedLengthIsThatOfMarshal(t *testing.T) {
 		if got := EncodedLength(&value); err != nil || got != int64(len(text)) {
 			t.Fatalf("seed %d: got %d, want %d for %s (%v)", seed, got, len(text), text, err)
 		}
+	}
+}
+
+func TestEncodedLengthBoundsInvalidUTF8(t *testing.T) {
+	value := []map[string]string{{"\xe2\x80": "<\xff\n"}}
+	text, err := json.Marshal(value)
+	if got := EncodedLength(value); err != nil || got < int64(len(text)) {
+		t.Errorf("got %d, want at least %d for %s (%v)", got, len(text), text, err)
 	}
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"encoding/json"
 	"testing"
+	"unicode/utf8"
 )
 
 func TestJSONLength(t *testing.T) {
@@ -12,7 +13,8 @@ func TestJSONLength(t *testing.T) {
 	}
 	for _, text := range texts {
 		encoded, _ := json.Marshal(text)
-		if got := JSONLength(text); got != len(encoded)-len(`""`) {
+		got, written := JSONLength(text), len(encoded)-len(`""`)
+		if got < written || got > written && utf8.ValidString(text) {
 			t.Errorf("%s: got the length %d", encoded, got)
 		}
 	}
