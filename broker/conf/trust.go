@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
+	"vigil/broker/internal/safejwt"
 	"vigil/broker/login"
 )
 
@@ -44,7 +45,7 @@ func (r *reader) operator(i item) {
 		if err == nil { // otherwise the text stays as it is, and decoding it decides
 			text = strings.TrimSpace(token)
 		}
-		claims, err := jwt.DecodeOperatorClaims(text)
+		claims, err := safejwt.Decode(jwt.DecodeOperatorClaims, text)
 		if err != nil {
 			r.errorf(i, "want an operator's JWT: %v", err)
 			continue
@@ -122,7 +123,7 @@ func (r *reader) preload(i item) {
 	for _, name := range t.names {
 		i := i.entry(name, t.values[name])
 		text := r.text(i)
-		if _, err := jwt.DecodeAccountClaims(text); err != nil {
+		if _, err := safejwt.Decode(jwt.DecodeAccountClaims, text); err != nil {
 			r.errorf(i, "want an account's JWT: %v", err)
 		}
 		r.trust.preload[name] = text
@@ -220,8 +221,8 @@ func (p *withPreloaded) hasLater(key, text string) bool {
 // issuedBefore reports whether the JWT a is from an earlier second than b. It returns false for a
 // damaged JWT, which may have had the later revocations.
 func issuedBefore(a, b string) bool {
-	first, errA := jwt.DecodeAccountClaims(a)
-	second, errB := jwt.DecodeAccountClaims(b)
+	first, errA := safejwt.Decode(jwt.DecodeAccountClaims, a)
+	second, errB := safejwt.Decode(jwt.DecodeAccountClaims, b)
 	return errA == nil && errB == nil && first.IssuedAt < second.IssuedAt
 }
 

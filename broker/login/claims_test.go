@@ -130,6 +130,14 @@ var rules = map[string]string{
 	"Info.InfoURL":          "for people",
 }
 
+// newerRules has the fields that package jwt has only from version 2.9 on.
+var newerRules = map[string]string{
+	"Account.PublicKey":             "enforced",
+	"Account.StrictSigningKeyUsage": "enforced",
+	"Operator.PublicKey":            "the long form of the subject's key",
+	"User.PublicKey":                "the long form of the subject's key",
+}
+
 // TestEveryClaimHasARule fails if package jwt has a new field. Find out what nats-server does with it:
 // a rule about who may log in, or about the permissions of a user, must be enforced or refused.
 func TestEveryClaimHasARule(t *testing.T) {
@@ -139,7 +147,7 @@ func TestEveryClaimHasARule(t *testing.T) {
 		collect(reflect.TypeOf(claims), fields)
 	}
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
-		if rules[field] == "" {
+		if rules[field] == "" && newerRules[field] == "" {
 			t.Errorf("%s has no rule", field)
 		}
 	}

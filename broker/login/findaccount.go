@@ -62,7 +62,7 @@ func streamLimits(limits *jwt.OperatorLimits) *broker.StreamLimits {
 
 // ignoredClaims names the claims in the JWT of an account that have an effect in a single nats-server, but
 // none in this broker.
-func ignoredClaims(account *jwt.AccountClaims) (claims []string) {
+func ignoredClaims(account *accountClaims) (claims []string) {
 	ignore := func(isSet bool, format string, args ...any) {
 		if isSet {
 			claims = append(claims, fmt.Sprintf(format, args...))

@@ -12,13 +12,14 @@ import (
 	"github.com/nats-io/jwt/v2"
 
 	"vigil/broker"
+	"vigil/broker/internal/safejwt"
 	"vigil/internal/subject"
 )
 
 // rules returns the imports and mappings in the JWT of an account. If the exporting account does not allow
 // an import, the reason is in Import.Problem. changes is when the first activation token expires, or the
 // zero time.
-func (o *Operator) rules(ctx context.Context, account *jwt.AccountClaims) (rules *broker.AccountRules, changes time.Time) {
+func (o *Operator) rules(ctx context.Context, account *accountClaims) (rules *broker.AccountRules, changes time.Time) {
 	rules = &broker.AccountRules{Mappings: mappings(account)}
 	for _, i := range account.Imports {
 		exporter, err := o.knownAccount(ctx, i.Account)
@@ -56,7 +57,7 @@ func convertImport(i *jwt.Import) broker.Import {
 
 // replies returns the settings of the service export that covers an imported subject. An export of exactly
 // this subject has priority.
-func replies(exporter *jwt.AccountClaims, imported string) (r broker.Replies) {
+func replies(exporter *accountClaims, imported string) (r broker.Replies) {
 	var export *jwt.Export
 	for _, e := range exporter.Exports {
 		if e.IsService() && subject.Covers(string(e.Subject), imported) && (export == nil || string(e.Subject) == imported) {
@@ -74,7 +75,7 @@ func replies(exporter *jwt.AccountClaims, imported string) (r broker.Replies) {
 }
 
 // latencyProblem returns the reason if service_latency of an export can have no effect. Otherwise it returns "".
-func latencyProblem(account *jwt.AccountClaims, export *jwt.Export) string {
+func latencyProblem(account *accountClaims, export *jwt.Export) string {
 	switch {
 	case !export.IsSingleResponse():
 		return "the service must have a single reply"
@@ -94,7 +95,7 @@ var (
 // checkExport returns an error if exporter does not allow the importer to import a subject. until is when
 // the permission ends; the zero time means never. An export of exactly this subject has priority. Otherwise,
 // any export that covers the subject can allow the import.
-func checkExport(exporter *jwt.AccountClaims, importer string, i *jwt.Import, imported string, now time.Time) (until time.Time, err error) {
+func checkExport(exporter *accountClaims, importer string, i *jwt.Import, imported string, now time.Time) (until time.Time, err error) {
 	exports := exporter.Exports
 	if n := slices.IndexFunc(exports, func(e *jwt.Export) bool { return e.Type == i.Type && string(e.Subject) == imported }); n >= 0 {
 		exports = exports[n : n+1]
@@ -111,9 +112,9 @@ func checkExport(exporter *jwt.AccountClaims, importer string, i *jwt.Import, im
 		case !export.TokenReq:
 			return time.Time{}, nil
 		default:
-			token, invalid := jwt.DecodeActivationClaims(i.Token)
-			if invalid == nil && validate(token) == nil && exporter.DidSign(token) && !export.IsClaimRevoked(token) &&
-				activates(token, importer, i.Type, imported, now) {
+			token, invalid := safejwt.Decode(jwt.DecodeActivationClaims, i.Token)
+			if invalid == nil && safejwt.Validate(token) == nil && exporter.DidSign(token) && !exporter.forbidsOwnKey(token.Issuer) &&
+				!export.IsClaimRevoked(token) && activates(token, importer, i.Type, imported, now) {
 				return expiry(token.Expires), nil
 			}
 			err = errNoActivation
@@ -122,7 +123,7 @@ func checkExport(exporter *jwt.AccountClaims, importer string, i *jwt.Import, im
 	return time.Time{}, err
 }
 
-// activates reports whether an activation token is for this import, and has not expired. validate still
+// activates reports whether an activation token is for this import, and has not expired. Validate still
 // accepts a token in the second in which it expires.
 func activates(token *jwt.ActivationClaims, importer string, kind jwt.ExportType, imported string, now time.Time) bool {
 	expired := token.Expires != 0 && token.Expires <= now.Unix()
@@ -130,7 +131,7 @@ func activates(token *jwt.ActivationClaims, importer string, kind jwt.ExportType
 }
 
 // mappings returns the mappings in the JWT of an account, without those for certain clusters.
-func mappings(account *jwt.AccountClaims) (list []broker.Mapping) {
+func mappings(account *accountClaims) (list []broker.Mapping) {
 	for _, from := range slices.Sorted(maps.Keys(account.Mappings)) {
 		m := broker.Mapping{Subject: string(from)}
 		for _, to := range account.Mappings[from] {

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/jwt/v2"
 
 	"vigil/broker"
+	"vigil/broker/internal/safejwt"
 )
 
 // Operator is a broker.Login for clients with a user JWT. The JWT must be signed by an account, and
@@ -42,7 +43,7 @@ type Operator struct {
 // cachedAccount is the JWT of an account, as text and decoded.
 type cachedAccount struct {
 	text   string
-	claims *jwt.AccountClaims
+	claims *accountClaims
 }
 
 // Accounts has the JWTs of accounts. Account returns one of them by the account's public key, "A…".
@@ -61,11 +62,11 @@ func NewOperator(accounts Accounts, operators ...string) (*Operator, error) {
 			o.trusted = append(o.trusted, text)
 			continue
 		}
-		claims, err := jwt.DecodeOperatorClaims(text)
+		claims, err := safejwt.Decode(jwt.DecodeOperatorClaims, text)
 		if err != nil {
 			return nil, fmt.Errorf("login: operator: %w", err)
 		}
-		if err := cmp.Or(validate(claims), checkServerVersion(claims.AssertServerVersion)); err != nil {
+		if err := cmp.Or(safejwt.Validate(claims), checkServerVersion(claims.AssertServerVersion)); err != nil {
 			return nil, fmt.Errorf("login: operator %s: %w", claims.Name, err)
 		}
 		decoded, err := json.Marshal(claims)
@@ -109,6 +110,7 @@ var (
 	errNoJWT       = errors.New("no user JWT")
 	errNotTrusted  = errors.New("the account is not signed by a trusted operator")
 	errNotIssued   = errors.New("the user JWT is not signed by its account")
+	errOwnKey      = errors.New("the account has strict_signing_key_usage or public_key, so its own key may not sign users; use a signing key")
 	errRevoked     = fmt.Errorf("the user JWT: %w", broker.ErrRevoked)
 	errBearer      = errors.New("the account allows no bearer tokens")
 	errSignature   = errors.New("the signature does not match the JWT's key")
@@ -133,16 +135,19 @@ func (o *Operator) Login(ctx context.Context, c *broker.Credentials) (*broker.Us
 	if c.JWT == "" {
 		return nil, errNoJWT
 	}
-	user, err := jwt.DecodeUserClaims(c.JWT)
+	user, err := safejwt.Decode(jwt.DecodeUserClaims, c.JWT)
 	if err != nil {
 		return nil, fmt.Errorf("user JWT: %w", err)
 	}
-	if err := validate(user); err != nil {
+	if err := safejwt.Validate(user); err != nil {
 		return nil, fmt.Errorf("user JWT: %w", err)
 	}
 	account, err := o.account(ctx, cmp.Or(user.IssuerAccount, user.Issuer))
 	if err != nil {
 		return nil, err
+	}
+	if account.forbidsOwnKey(user.Issuer) {
+		return nil, errOwnKey
 	}
 	// With a strict operator, the account's own key may not sign users.
 	if !account.DidSign(user) || user.Issuer == account.Subject && slices.Contains(o.strict, account.Issuer) {
@@ -193,12 +198,12 @@ func (o *Operator) Login(ctx context.Context, c *broker.Credentials) (*broker.Us
 
 // account returns the decoded JWT of an account. It returns an error if no trusted operator has
 // signed the account, or if it has expired.
-func (o *Operator) account(ctx context.Context, key string) (*jwt.AccountClaims, error) {
+func (o *Operator) account(ctx context.Context, key string) (*accountClaims, error) {
 	account, err := o.knownAccount(ctx, key)
 	if err != nil {
 		return nil, err
 	}
-	if err := validate(account); err != nil {
+	if err := safejwt.Validate(account); err != nil {
 		return nil, fmt.Errorf("account %s: %w", key, err)
 	}
 	return account, nil
@@ -206,7 +211,7 @@ func (o *Operator) account(ctx context.Context, key string) (*jwt.AccountClaims,
 
 // knownAccount is like account, but also returns a JWT that has expired since it was first read. In
 // nats-server, such an account keeps its imports and exports.
-func (o *Operator) knownAccount(ctx context.Context, key string) (*jwt.AccountClaims, error) {
+func (o *Operator) knownAccount(ctx context.Context, key string) (*accountClaims, error) {
 	o.mu.Lock()
 	cached := o.cache[key]
 	o.mu.Unlock()
@@ -214,14 +219,14 @@ func (o *Operator) knownAccount(ctx context.Context, key string) (*jwt.AccountCl
 	text, err := o.accounts.Account(ctx, key)
 	switch {
 	case errors.Is(err, errNoAccount) && key == o.System: // this account needs no JWT
-		return jwt.NewAccountClaims(key), nil
+		return &accountClaims{AccountClaims: jwt.NewAccountClaims(key)}, nil
 	case errors.Is(err, errEmptyFile) && cached.claims != nil: // the file is being written
 		text = cached.text
 	case err != nil:
 		return nil, fmt.Errorf("account %s: %w", key, err)
 	}
 	if cached.text != text {
-		claims, err := jwt.DecodeAccountClaims(text)
+		claims, err := decodeAccount(text)
 		switch {
 		case err == nil:
 			cached = cachedAccount{text, claims}
@@ -235,25 +240,13 @@ func (o *Operator) knownAccount(ctx context.Context, key string) (*jwt.AccountCl
 	if cached.claims == known {
 		return known, nil
 	}
-	if err := validate(cached.claims); err != nil {
+	if err := safejwt.Validate(cached.claims); err != nil {
 		return nil, fmt.Errorf("account %s: %w", key, err)
 	}
 	o.mu.Lock()
 	o.cache[key] = cached
 	o.mu.Unlock()
 	return cached.claims, nil
-}
-
-// validate returns an error if the claims of a JWT are invalid, expired or not valid yet.
-func validate(claims jwt.Claims) error {
-	results := jwt.CreateValidationResults()
-	claims.Validate(results)
-	for _, issue := range results.Issues {
-		if issue.Blocking || issue.TimeCheck {
-			return issue
-		}
-	}
-	return nil
 }
 
 // checkServerVersion returns an error if an operator requires a newer nats-server than the one with
@@ -293,7 +286,7 @@ func isEmpty(p jwt.Permissions) bool {
 
 // permissions returns the permissions of a user: those in its JWT or, if that has none, the default
 // of its account. It returns nil if everything is allowed.
-func permissions(account *jwt.AccountClaims, user *jwt.UserClaims) *broker.Permissions {
+func permissions(account *accountClaims, user *jwt.UserClaims) *broker.Permissions {
 	p := user.Permissions
 	if isEmpty(p) {
 		p = account.DefaultPermissions
@@ -389,7 +382,8 @@ func expiry(seconds int64) time.Time {
 	if seconds == 0 {
 		return time.Time{}
 	}
-	return time.Unix(seconds, 0)
+	const latest = 1 << 37 // in the year 6325; the largest numbers would overflow into the past
+	return time.Unix(min(seconds, latest), 0)
 }
 
 // firstTime returns the earliest of the times. A zero time means never.

@@ -10,11 +10,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
+	"vigil/broker/internal/safejwt"
 )
 
 // Register is an [Accounts] that can be changed while the broker runs. The command `nsc push` does
@@ -200,10 +203,17 @@ func response(key, done string, err error) broker.Registered {
 
 var errOtherAccount = errors.New("jwt update resulted in error - subject does not match jwt content")
 
+var errOlder = errors.New("the broker has a later JWT of this account, stored or in resolver_preload; " +
+	"pull that JWT, repeat your change, and push again")
+
+// updating is held while a JWT is compared with the stored one and replaces it. All Operators share it, because
+// during a reload two of them use the same directory.
+var updating sync.Mutex
+
 // update stores the JWT of an account, and returns the account's key for the response. If key is
 // not "", the JWT must be for that account.
 func (o *Operator) update(accounts Register, key, text string) (account string, err error) {
-	claims, err := jwt.DecodeAccountClaims(text)
+	claims, err := decodeAccount(text)
 	switch {
 	case err != nil:
 		return "n/a", fmt.Errorf("jwt update resulted in error - %w", err)
@@ -212,10 +222,32 @@ func (o *Operator) update(accounts Register, key, text string) (account string, 
 	case !slices.Contains(o.trusted, claims.Issuer):
 		return claims.Subject, fmt.Errorf("jwt update resulted in error - %w", errNotTrusted)
 	}
-	if err := validate(claims); err != nil {
+	if err := safejwt.Validate(claims); err != nil {
 		return claims.Subject, fmt.Errorf("jwt validation failed - %w", err)
 	}
+	updating.Lock()
+	defer updating.Unlock()
+	// An older JWT could undo a revocation. But a JWT from a wrong clock must not block its own correction.
+	stored := o.storedAccount(claims.Subject)
+	if stored != nil && claims.IssuedAt < stored.IssuedAt && stored.IssuedAt <= time.Now().Unix() {
+		return claims.Subject, fmt.Errorf("jwt update resulted in error - %w", errOlder)
+	}
 	return claims.Subject, accounts.Keep(claims.Subject, text)
+}
+
+// storedAccount returns the JWT that an update would replace, even if it has expired, or nil. For a damaged
+// file, it returns the JWT that was read last.
+func (o *Operator) storedAccount(key string) *accountClaims {
+	text, err := o.accounts.Account(context.Background(), key)
+	if errors.Is(err, broker.ErrAccountExpired) { // the account does not exist
+		return nil
+	}
+	if stored, err := decodeAccount(text); err == nil {
+		return stored
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.cache[key].claims
 }
 
 var (
@@ -227,7 +259,7 @@ var (
 // public keys. The JWT must be signed by a trusted operator, and must have the same operator as its
 // subject.
 func (o *Operator) remove(accounts Register, text string) (removed []string, err error) {
-	request, err := jwt.DecodeGeneric(text)
+	request, err := safejwt.Decode(jwt.DecodeGeneric, text)
 	if err != nil {
 		return nil, err
 	}

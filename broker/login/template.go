@@ -20,9 +20,13 @@ var placeholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
 // maxExpanded is the maximum number of permissions that a template may result in.
 const maxExpanded = 4096
 
+// maxExpandedLength limits each of these permissions, in bytes. Otherwise a template that repeats a long
+// value could use up the memory.
+const maxExpandedLength = 4096
+
 // applyTemplate returns the permissions and limits of a role for a user: the placeholders in the
 // subjects are replaced.
-func applyTemplate(role jwt.UserPermissionLimits, user *jwt.UserClaims, account *jwt.AccountClaims) (jwt.UserPermissionLimits, error) {
+func applyTemplate(role jwt.UserPermissionLimits, user *jwt.UserClaims, account *accountClaims) (jwt.UserPermissionLimits, error) {
 	for _, side := range []*jwt.Permission{&role.Pub, &role.Sub} {
 		// If a placeholder has no valid value, an allow entry is dropped. A deny entry is an error:
 		// dropping it would allow more than intended.
@@ -43,7 +47,7 @@ func applyTemplate(role jwt.UserPermissionLimits, user *jwt.UserClaims, account 
 
 // expand replaces the placeholders in subjects. Resulting subjects that are not valid are left out.
 // But if allValid is set, expand returns an error for them, and for a placeholder without values.
-func expand(patterns []string, user *jwt.UserClaims, account *jwt.AccountClaims, allValid bool) (jwt.StringList, error) {
+func expand(patterns []string, user *jwt.UserClaims, account *accountClaims, allValid bool) (jwt.StringList, error) {
 	var list jwt.StringList
 	for _, pattern := range patterns {
 		placeholders := placeholderPattern.FindAllString(pattern, -1)
@@ -63,6 +67,9 @@ func expand(patterns []string, user *jwt.UserClaims, account *jwt.AccountClaims,
 			var next []string
 			for _, text := range filled {
 				for _, value := range values {
+					if len(text)-len(placeholder)+len(value) > maxExpandedLength {
+						return nil, fmt.Errorf("a permission with %s is longer than %d bytes", placeholder, maxExpandedLength)
+					}
 					next = append(next, strings.Replace(text, placeholder, value, 1))
 				}
 			}
@@ -81,7 +88,7 @@ func expand(patterns []string, user *jwt.UserClaims, account *jwt.AccountClaims,
 }
 
 // placeholderValues returns the values for a placeholder such as "{{tag(region)}}".
-func placeholderValues(placeholder string, user *jwt.UserClaims, account *jwt.AccountClaims) ([]string, error) {
+func placeholderValues(placeholder string, user *jwt.UserClaims, account *accountClaims) ([]string, error) {
 	name := strings.TrimSpace(strings.Trim(placeholder, "{}"))
 	switch strings.ToLower(name) {
 	case "name()":
