@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"time"
 
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
@@ -148,4 +149,17 @@ func (b snapshots) Conns(account string, open, closed bool) []*monitor.Conn {
 func (b snapshots) StreamProblem() (problem string, down bool) { return b.participants.problem() }
 
 // Leaves returns the state of each LeafRemote, and the connected leaf nodes.
-func (b snapshots) Leaves() []monitor.Leaf { return b.leaves.describe() }
+func (b snapshots) Leaves() []monitor.Leaf {
+	list := b.leaves.describe()
+	if len(list) == 0 { // monitoring starts before the remotes, which wait until the streams are loaded
+		for _, remote := range b.cfg().LeafRemotes {
+			list = append(list, monitor.Leaf{Account: remote.account()})
+		}
+	}
+	return list
+}
+
+// OperatorProblem describes the trusted operators if all of them have expired. Otherwise it returns "".
+func (b snapshots) OperatorProblem() string {
+	return operatorProblem(operatorsOf(b.cfg().Login), time.Now())
+}

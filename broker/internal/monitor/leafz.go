@@ -23,6 +23,16 @@ func (l *Leaf) describeProblem() string {
 	return fmt.Sprintf("account %s is not connected to its hub: %s", l.Account, cmp.Or(l.Problem, "the first attempt is in progress"))
 }
 
+// hubProblems returns a text for each remote that is not connected.
+func (m *Monitor) hubProblems() (problems []string) {
+	for _, l := range m.source.Leaves() {
+		if l.Conn == nil {
+			problems = append(problems, l.describeProblem())
+		}
+	}
+	return problems
+}
+
 // leafz is the answer to /leafz, with nats-server's fields.
 type leafz struct {
 	ID       string     `json:"server_id"`

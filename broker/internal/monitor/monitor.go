@@ -95,26 +95,42 @@ type healthError struct {
 	Error string `json:"error"`
 }
 
-// healthz reports whether clients can connect, and whether streams can store messages.
+// healthz reports whether clients can connect, and whether streams can store messages. On request, it also
+// checks the hubs and the operators.
 func (m *Monitor) healthz(q url.Values) (int, any, error) {
 	p := query{values: q}
 	serverOnly, details := p.boolean("js-server-only"), p.boolean("details")
+	needsHubs, needsOperator := p.boolean("leaf-remotes-connected"), p.boolean("operators-valid")
 	enabledOnly := p.boolean("js-enabled-only")
 	enabledOnly = p.boolean("js-enabled") || enabledOnly // the old name of js-enabled-only
 	p.boolean("js-meta-only")                            // only for clusters, but must be valid
 	if p.err != nil {
 		return 0, nil, p.err
 	}
-	// failed returns the answer for a failure. With the query parameter details, it has another
-	// form.
-	failed := func(status, kind, text string) health {
-		if details {
-			return health{Status: "error", Errors: []healthError{{kind, text}}}
+	// failed returns the answer for a failure. With the query parameter details, it has all
+	// texts, and otherwise the first.
+	failed := func(status, kind string, texts ...string) health {
+		if !details {
+			return health{Status: status, Error: texts[0]}
 		}
-		return health{Status: status, Error: text}
+		answer := health{Status: "error"}
+		for _, text := range texts {
+			answer.Errors = append(answer.Errors, healthError{kind, text})
+		}
+		return answer
 	}
 	if why := m.source.Unhealthy(); why != "" {
 		return http.StatusInternalServerError, failed("error", "CONNECTION", "not accepting connections: "+why), nil
+	}
+	if needsHubs {
+		if problems := m.hubProblems(); len(problems) > 0 {
+			return http.StatusServiceUnavailable, failed("unavailable", "CONNECTION", problems...), nil
+		}
+	}
+	if needsOperator {
+		if problem := m.source.OperatorProblem(); problem != "" {
+			return http.StatusServiceUnavailable, failed("unavailable", "CONNECTION", problem), nil
+		}
 	}
 	if !serverOnly {
 		if problem, down := m.source.StreamProblem(); down || problem != "" && !enabledOnly {

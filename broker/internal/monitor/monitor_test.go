@@ -44,14 +44,20 @@ type patient struct {
 	Source
 	clients, streams string
 	down             bool
+	operators        string
+	leaves           []Leaf
 }
 
+func (p patient) OperatorProblem() string       { return p.operators }
+func (p patient) Leaves() []Leaf                { return p.leaves }
 func (p patient) Unhealthy() string             { return p.clients }
 func (p patient) StreamProblem() (string, bool) { return p.streams, p.down }
 
 // The statuses, and which option leaves out which check, are nats-server's.
 func TestHealth(t *testing.T) {
 	full, broken := patient{streams: "full"}, patient{streams: "broken", down: true}
+	expired, connected := patient{operators: "expired"}, patient{leaves: []Leaf{{Conn: new(Conn)}}}
+	cutOff := patient{leaves: []Leaf{{Conn: new(Conn)}, {Account: "A", Problem: "refused"}, {Account: "B", Problem: "stale"}}}
 	for _, c := range []struct {
 		source      patient
 		query, want string
@@ -59,6 +65,14 @@ func TestHealth(t *testing.T) {
 		{patient{}, "", `200 {"status":"ok"}`},
 		{patient{}, "details=true", `200 {"status":"ok"}`},
 		{patient{clients: "closing", streams: "full"}, "", `500 {"status":"error","error":"not accepting connections: closing"}`},
+		{expired, "leaf-remotes-connected=true", `200 {"status":"ok"}`},
+		{expired, "operators-valid=true&js-server-only=true", `503 {"status":"unavailable","error":"expired"}`},
+		{connected, "leaf-remotes-connected=true", `200 {"status":"ok"}`},
+		{cutOff, "operators-valid=true", `200 {"status":"ok"}`},
+		{cutOff, "leaf-remotes-connected=true&js-server-only=true", `503 {"status":"unavailable","error":"account A is not connected to its hub: refused"}`},
+		{cutOff, "leaf-remotes-connected=true&details=true", `503 {"status":"error","errors":[` +
+			`{"type":"CONNECTION","error":"account A is not connected to its hub: refused"},` +
+			`{"type":"CONNECTION","error":"account B is not connected to its hub: stale"}]}`},
 		{full, "", `503 {"status":"unavailable","error":"JetStream: full"}`},
 		{full, "details=true", `503 {"status":"error","errors":[{"type":"JETSTREAM","error":"JetStream: full"}]}`},
 		{full, "js-enabled-only=true", `200 {"status":"ok"}`},

@@ -14,6 +14,8 @@ type Source interface {
 	Varz() *Varz
 	// Unhealthy returns the reason why clients cannot connect, or "" if they can.
 	Unhealthy() string
+	// OperatorProblem describes the trusted operators if all of them have expired. Otherwise it returns "".
+	OperatorProblem() string
 	// StreamProblem returns the reason why streams cannot store messages, or "" if they can. down
 	// is set if streams do not work at all.
 	StreamProblem() (problem string, down bool)
