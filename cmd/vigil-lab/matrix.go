@@ -33,7 +33,8 @@ In the faults "congested" and "slow-uplink", the broker works, but its link is t
 the first for the messages to the clients, in the second for the messages from them.
 
 You can add clients: nats.go with your settings, or any NATS program. The lab watches the
-program's connections.
+program's connections, and measures only its detection. A program that never reconnects
+gets the same result.
 
   vigil-lab matrix --nats-ping-interval 20s --nats-max-pings-out 2
   vigil-lab matrix --exec "my-consumer --server {url}"

@@ -1,7 +1,7 @@
 //go:build slow
 
 // Package serversettings_test measures two settings that end a dead server's share of a queue group, and their prices.
-// It uses only nats-server and nats.go, and prints the measurements for docs/reference/measurements.md.
+// It uses only nats-server and nats.go, and prints the measurements for docs/dev/LAB.md.
 //
 //	VIGIL_TEST=long go test -tags slow -v -timeout 30m ./internal/lab/serversettings
 package serversettings_test
