@@ -67,6 +67,9 @@ func compileRules(name string, rules *AccountRules) (r compiledRules, errs []err
 
 // newLink returns the link for an import. It does not set accountLink.to.
 func newLink(i *Import) (accountLink, error) {
+	if err := subject.CheckNoFunction(i.Subject); err != nil {
+		return accountLink{}, err
+	}
 	m, err := subject.NewMapping(i.Subject, cmp.Or(i.To, i.Subject))
 	if err != nil || !i.Service {
 		return accountLink{pattern: i.Subject, mapping: m}, err
@@ -258,7 +261,11 @@ func newSubjectMappings(list []Mapping) (mappings delivery.Mappings, err error) 
 		for i, to := range m.To {
 			shares[i] = delivery.Share(to)
 		}
-		if invalid := mappings.Add(m.Subject, shares); invalid != nil {
+		invalid := subject.CheckNoFunction(m.Subject)
+		if invalid == nil {
+			invalid = mappings.Add(m.Subject, shares)
+		}
+		if invalid != nil {
 			err = errors.Join(err, fmt.Errorf("mapping of %q: %w", m.Subject, invalid))
 		}
 	}

@@ -37,7 +37,7 @@ type LeafRemote struct {
 	// Upgrade of package vigil/broker/websocket.
 	WebSocket func(net.Conn, *url.URL) (net.Conn, error)
 	// DenyImports are subjects that the broker does not receive from the hub, and DenyExports subjects that
-	// it does not send there. They may have wildcards.
+	// it does not send there. They may have wildcards, but no functions such as {{account-hash()}}.
 	DenyImports, DenyExports []string
 	// DetectionTime is the time in which the broker detects that the hub is stale. It also limits the time
 	// without data in an attempt to connect. 0 is 2 s.
@@ -144,8 +144,8 @@ func (c *Config) validateLeafRemote(r *LeafRemote, earlier []LeafRemote) error {
 		return err
 	}
 	for _, pattern := range slices.Concat(r.DenyImports, r.DenyExports) {
-		if err := subject.CheckPattern(pattern); err != nil {
-			return err
+		if err := cmp.Or(subject.CheckNoFunction(pattern), subject.CheckPattern(pattern)); err != nil {
+			return fmt.Errorf("deny rule: %w", err)
 		}
 	}
 	if err := heartbeat.Within(r.detectionTime()).Validate(); err != nil {

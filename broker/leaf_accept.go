@@ -242,6 +242,11 @@ func (c *leafConnect) check() error {
 	case slices.ContainsFunc(c.DenyImports, func(pattern string) bool { return subject.CheckPattern(pattern) != nil }):
 		return errors.New("invalid subject in deny_pub")
 	}
+	for _, pattern := range c.DenyImports { // nats-server sends its functions, and expects the hub to replace them
+		if err := subject.CheckNoFunction(pattern); err != nil {
+			return fmt.Errorf("deny_imports: %w", err)
+		}
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 	"strings"
@@ -43,7 +44,7 @@ func (r *reader) exports(i item, account string) {
 			{names: "allow_trace", unsupported: "traces do not follow a message to other accounts"},
 		})
 		tokens := strings.Split(e.subject, ".")
-		switch err := subject.CheckPattern(e.subject); {
+		switch err := cmp.Or(subject.CheckNoFunction(e.subject), subject.CheckPattern(e.subject)); {
 		case err != nil:
 			r.errorf(i, "want stream or service with a subject: %v", err)
 		case stream.node != nil && e.service:

@@ -29,6 +29,17 @@ func cutCall(token string) (call string, ok bool) {
 	return strings.TrimSpace(call), opened && closed
 }
 
+// CheckNoFunction returns an error if a token of the pattern is a function, such as {{account-hash()}}. nats-server
+// replaces these in some rules. As plain text, the token would not match the subjects that the rule is meant for.
+func CheckNoFunction(pattern string) error {
+	for token := range strings.SplitSeq(pattern, ".") {
+		if call, ok := cutCall(token); ok && strings.HasSuffix(call, ")") {
+			return fmt.Errorf("not supported: the function %q; write its value instead", token)
+		}
+	}
+	return nil
+}
+
 // withoutCalls replaces each function in a pattern by a wildcard. Unlike other tokens, a function can
 // contain spaces.
 func withoutCalls(pattern string) string {

@@ -110,6 +110,7 @@ func TestLeafPortClosesConnections(t *testing.T) {
 	for _, c := range [][3]string{
 		{"sys", "", "system account"}, {"replies", "", "allow_responses"}, {"queues", "", "queue groups"},
 		{"kept", `,"lang":"go"`, "leaf node port"}, {"kept", `,"is_hub":true`, "hub: true"}, {"kept", `,"deny_pub":["a..b"]`, "deny_pub"},
+		{"kept", `,"deny_pub":["a.{{account-hash()}}"]`, "{{account-hash()}}"},
 		{"kept", `,"headers":1`, "Authorization Violation"}, {"s3cret", `,"auth_token":"s3cret","name":"edge"`, "Authorization Violation"},
 	} {
 		if _, answer := dial(c[0], c[1]); !strings.HasPrefix(answer, "-ERR") || !strings.Contains(answer, c[2]) {
