@@ -40,6 +40,7 @@ func (r *reader) leafNodes(in item) {
 		{names: "isolate_leafnode_interest isolate", fatal: true, unsupported: "set request_isolation in the remotes of the leaf nodes"},
 		{names: "reconnect reconnect_delay reconnect_interval", unsupported: "the broker tries the next server at once"},
 		{names: "dial_timeout", unsupported: "each step of an attempt to connect may take 2 s"},
+		{names: "ping_interval ping_max", unsupported: "the broker detects a stale hub or leaf node in 2 s"},
 		{names: "compression", unsupported: "connections to hubs and leaf nodes are not compressed"},
 		{names: "write_deadline write_timeout", unsupported: "write_deadline at the top level applies to hubs and leaf nodes, too"},
 	})

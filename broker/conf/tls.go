@@ -60,7 +60,13 @@ func (r *reader) tlsConfig(in item) *broker.TLS {
 		{names: "key_file", read: func(r *reader, i item) { single.key = i }},
 		{names: "certs certificates", read: func(r *reader, i item) { pairs = r.pairs(i) }},
 		{names: "ca_file", read: func(r *reader, i item) { t.Config.ClientCAs = r.authorities(i) }},
-		{names: "verify", read: func(r *reader, i item) { verify(r, i) }},
+		{names: "verify", read: func(r *reader, i item) {
+			if mode, _ := i.value.(string); strings.EqualFold(mode, "optional") {
+				r.errorf(i, "not supported: optional; with true, each client needs a certificate, and with false, none is checked")
+				return
+			}
+			verify(r, i)
+		}},
 		{names: "verify_and_map", read: func(r *reader, i item) { t.MapUsers = verify(r, i) }},
 		{names: "verify_cert_and_check_known_urls", fatal: true, unsupported: "it is for clusters and gateways"},
 		{names: "pinned_certs", read: func(r *reader, i item) { t.PinnedCerts = r.allowList(i, "certificate") }},

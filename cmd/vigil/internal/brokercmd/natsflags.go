@@ -100,6 +100,8 @@ func whyUnsupported(name string) string {
 		return "messages are never logged"
 	case "profile":
 		return "there is no profiling port"
+	case "test_reload": // after a warning, the exit status 0 would claim that the reload works
+		return "check the new file with -t -c FILE; if a reload needs a restart, the running broker refuses it and logs the reason"
 	case "v", "version":
 		return "run vigil --version"
 	}
