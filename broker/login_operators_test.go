@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"encoding/json"
 	"math"
 	"testing"
 	"time"
@@ -15,25 +14,5 @@ func TestOperatorProblem(t *testing.T) {
 		if (problem == "") != isValid {
 			t.Errorf("the second operator expires at %d: %q", expires, problem)
 		}
-	}
-}
-
-// expiredOperator is a Login whose only operator has expired.
-type expiredOperator struct {
-	Registrar
-	operatorLogin
-}
-
-func (expiredOperator) Operators() ([]string, []json.RawMessage) {
-	return []string{"jwt"}, []json.RawMessage{[]byte(`{"sub":"O1","exp":60}`)}
-}
-
-func TestMonitorSeesExpiredOperator(t *testing.T) {
-	for login, want := range map[Login]string{nil: "", expiredOperator{}: "the JWT of operator O1 expired at 1970-01-01T00:01:00Z"} {
-		b := snapshots{newBroker(Config{Login: login}.WithDefaults())}
-		if got := b.OperatorProblem(); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		b.cancelLifetime()
 	}
 }

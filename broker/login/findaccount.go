@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/jwt/v2"
 
 	"vigil/broker"
+	"vigil/internal/subject"
 )
 
 // FindAccount returns the imports, the mappings and the limits for streams in the JWT of an account. It
@@ -70,6 +71,9 @@ func ignoredClaims(account *accountClaims) (claims []string) {
 	}
 	ignore(account.Trace != nil, "trace: only messages with the header Nats-Trace-Dest are traced")
 	for _, e := range account.Exports {
+		// Such an export stays closed: no import may have a function, and in a valid JWT no other export covers it.
+		unsupported := subject.CheckNoFunction(string(e.Subject))
+		ignore(unsupported != nil, "the export %s: %v", e.Subject, unsupported)
 		if e.Latency != nil {
 			problem := latencyProblem(account, e)
 			ignore(problem != "", "service_latency of the export %s: %s", e.Subject, problem)

@@ -3,8 +3,10 @@ package login_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -40,6 +42,51 @@ func TestAccountForbidsItsOwnKey(t *testing.T) {
 	strict := validClaims.with(ofAccount, `"limits"`, `"strict_signing_key_usage":true,"limits"`).operator(t)
 	if _, err := strict.Login(t.Context(), &broker.Credentials{JWT: theRole.sign(validClaims[ofRoleUser])}); err != nil {
 		t.Errorf("a user of a signing key: %v", err)
+	}
+}
+
+func TestExportWithFunctionStaysClosed(t *testing.T) {
+	find := func(c claimSet, account signer) *broker.FoundAccount {
+		return testenv.MustGet[*broker.FoundAccount](t)(c.operator(t).FindAccount(t.Context(), account.key))
+	}
+	private := validClaims.with(ofExporter, `"news.*","type":"stream","account_token_position":2`, `"news.{{account-hash()}}","type":"stream","token_req":true`)
+	if ignored := fmt.Sprint(find(private, theExporter).Ignored); !strings.Contains(ignored, `the function "{{account-hash()}}"`) {
+		t.Errorf("the function is not reported: %s", ignored)
+	}
+	withWildcard := private.with(ofExporter, `"exports":[`, `"exports":[{"subject":"news.>","type":"stream"},`)
+	for _, c := range []claimSet{private, withWildcard} {
+		if find(c, theAccount).Rules.Imports[1].Problem == "" {
+			t.Errorf("the import is allowed by %s", c[ofExporter])
+		}
+	}
+}
+
+// expiredOperator reports an expired JWT, which NewOperator would refuse.
+type expiredOperator struct{ *login.Operator }
+
+func (expiredOperator) Operators() ([]string, []json.RawMessage) {
+	return []string{"jwt"}, []json.RawMessage{[]byte(`{"sub":"O1","exp":60}`)}
+}
+
+func TestHealthzChecksOperators(t *testing.T) {
+	valid := validClaims.operator(t)
+	for _, c := range []struct {
+		login       broker.Login
+		query, want string
+	}{
+		{nil, "operators-valid=true", "200"},
+		{valid, "operators-valid=true", "200"},
+		{expiredOperator{valid}, "", "200"},
+		{expiredOperator{valid}, "operators-valid=true", "503 the JWT of operator O1 expired at 1970-01-01T00:01:00Z"},
+	} {
+		b := start(t, broker.Config{Login: c.login, MonitorHost: "127.0.0.1", MonitorPort: broker.RandomPort})
+		response := testenv.MustGet[*http.Response](t)(http.Get(fmt.Sprintf("http://%s/healthz?%s", b.MonitorAddr(), c.query)))
+		var health struct{ Error string }
+		testenv.Must(t, json.NewDecoder(response.Body).Decode(&health))
+		testenv.Must(t, response.Body.Close())
+		if got := strings.TrimSpace(fmt.Sprintln(response.StatusCode, health.Error)); got != c.want {
+			t.Errorf("%T, %q: got %q, want %q", c.login, c.query, got, c.want)
+		}
 	}
 }
 
