@@ -278,7 +278,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 	a.raw.path.addPeerView(connect.LocalPort, connect.HubIP)
 	lc := a.leaves.newConn(own.ClientID, &a.leafHandshake, leafTerms{
 		PeerTerms: delivery.PeerTerms{
-			Imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
+			Imports:          own.Export.With(localSubjects, linkReplyPrefix+">"),
 			Exports:          own.Import.With(slices.Concat(connect.DenyImports, localSubjects)),
 			PermittedImports: own.Export.With(nil),
 			MaxSubscriptions: id.MaxSubscriptions,
