@@ -2,6 +2,8 @@ package broker
 
 import (
 	"encoding/json"
+	"maps"
+	"strings"
 	"time"
 
 	"vigil/internal/wire"
@@ -47,4 +49,21 @@ func identifyRequest(requester describer, op *wire.Op, path []*accountState, wit
 	}
 	info, _ := json.Marshal(described) // cannot fail with these types
 	return op.WithHeader(requestInfo, string(info))
+}
+
+// setRequestAccount replaces the account in the header requestInfo, so that a leaf node cannot pose as another account. The
+// other fields stay, and so does a value that is not a JSON object.
+func setRequestAccount(op *wire.Op, account string) {
+	info, found := wire.FindHeader(op.Header(), requestInfo)
+	if !found {
+		return
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(info, &fields); err == nil && fields != nil {
+		// A service in Go would accept the key in any case.
+		maps.DeleteFunc(fields, func(key string, _ json.RawMessage) bool { return strings.EqualFold(key, "acc") })
+		fields["acc"], _ = json.Marshal(account) // cannot fail with these types
+		info, _ = json.Marshal(fields)
+	}
+	*op = op.WithHeader(requestInfo, string(info)) // also removes a second header with that name
 }
