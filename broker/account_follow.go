@@ -91,8 +91,8 @@ func (r *routeLinks) follow(l *accountLink, path []*accountState, target []byte,
 			return false // a client could not answer: its PUB would be longer than MaxControlLine
 		}
 	}
-	if !needsWayBack && l.to.LeadsToAPI(op.Reply) {
-		forwarded.Reply = nil // a subscriber's reply would go to the API of its own account
+	if !needsWayBack && l.to.isUnsafeReply(op.Reply) {
+		forwarded.Reply = nil // a subscriber's reply would command JetStream with the rights of its own account
 	}
 	switch {
 	case l.service: // a request keeps its trust

@@ -31,6 +31,8 @@ func (c *client) LinksOf(subject, alias []byte) delivery.Links {
 	return &routeLinks{c.broker.accounts, c.broker.system, c, from, links, alias}
 }
 
+func (c *client) IsUnsafeReply(subject []byte) bool { return c.inUse.account.isUnsafeReply(subject) }
+
 func (c *client) Refusal(subject []byte) []byte {
 	return c.broker.participants.refusal(c.inUse.account.name, subject)
 }

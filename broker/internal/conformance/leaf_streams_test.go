@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
@@ -118,4 +119,69 @@ func TestLeafWithDefaultDomain(t *testing.T) {
 			t.Errorf("the object: %q, %v", content, err)
 		}
 	})
+}
+
+// Acks, flow control and the chunks of a backup have reply subjects below $JS, which only servers may set.
+func TestLeafStreamsWithPermissions(t *testing.T) {
+	const allowed = `["sync.*", "_INBOX.>", "$JS.*.API.>", "$JSC.R.>", "$JS.S.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "stored.*"]`
+	const users = `no_auth_user: app, authorization { users [ {user: app, password: x},
+		{user: edge, password: x, permissions { publish: ` + allowed + `, subscribe: ` + allowed + ` }} ] }`
+	startVigil := func(t *testing.T, cfg broker.Config) *broker.Broker {
+		cfg.Participants = []broker.Participant{jetstream.New(jetstream.Config{Domain: "vigil", Dir: t.TempDir()})}
+		return start(t, cfg)
+	}
+	stockStreams := func(t *testing.T) string {
+		return fmt.Sprintf("jetstream { domain: stock, store_dir: %q }\n", t.TempDir())
+	}
+	t.Run("hub", func(t *testing.T) {
+		hub := startVigil(t, hubConfig(t, users, ""))
+		p := newLeafPair(t, leafKinds["stock"](t, stockStreams(t)+remoteOf(hub, "edge:x@", "")), hub.URL())
+		readFarStream(t, p.leaf, p.hub, "vigil")
+		readFarStream(t, p.hub, p.leaf, "stock")
+	})
+	t.Run("leaf", func(t *testing.T) {
+		hub := startHub(t, stockStreams(t)+users, "")
+		p := newLeafPair(t, startVigil(t, leafConfig(t, hub.remote("edge:x@", ""))).URL(), hub.ClientURL())
+		readFarStream(t, p.hub, p.leaf, "vigil")
+		readFarStream(t, p.leaf, p.hub, "stock")
+	})
+}
+
+// readFarStream fills a stream at the server of far, which has the domain. near reads it with a source, a consumer and a backup.
+func readFarStream(t *testing.T, near, far *nats.Conn, domain string) {
+	const stored, size = 100, 100_000 // more than the windows of flow control and backups
+	origin, subject := streamsOf(t, far, ""), "stored."+domain
+	_, err := origin.AddStream(&nats.StreamConfig{Name: domain, Subjects: []string{subject}})
+	testenv.Must(t, err)
+	payload := make([]byte, size)
+	for range stored {
+		rand.Read(payload) // a backup is compressed
+		_, err = origin.Publish(subject, payload)
+		testenv.Must(t, err)
+	}
+
+	own := addStream(t, near, nats.StreamConfig{Name: "copy", Sources: []*nats.StreamSource{{Name: domain, Domain: domain}}})
+	if !testenv.Poll(func() bool { _, err := own.GetMsg("copy", stored); return err == nil }) {
+		t.Fatalf("the source does not get the last message of %s", domain)
+	}
+
+	pull, err := streamsOf(t, near, domain).PullSubscribe(subject, "worker")
+	testenv.Must(t, err)
+	batch, err := pull.Fetch(1, nats.MaxWait(patience))
+	testenv.Must(t, err)
+	testenv.Must(t, batch[0].AckSync(nats.AckWait(patience)))
+
+	chunks := subscribeNow(t, near, nats.NewInbox(), "")
+	_, err = near.Request("$JS."+domain+".API.STREAM.SNAPSHOT."+domain, fmt.Appendf(nil, `{"deliver_subject":%q}`, chunks.Subject), patience)
+	testenv.Must(t, err)
+	for received := 0; received < stored*size; {
+		m, err := chunks.NextMsg(patience)
+		if err != nil || len(m.Data) == 0 {
+			t.Fatalf("the backup of %s ends after %d bytes: %+v, %v", domain, received, m, err)
+		}
+		if m.Reply != "" { // nats-server 2.10 needs no ack for the last chunk
+			testenv.Must(t, m.Respond(nil))
+		}
+		received += len(m.Data)
+	}
 }

@@ -21,11 +21,14 @@ type Host interface {
 
 	// These are called for unusual messages.
 
+	// IsUnsafeReply reports whether an answer to a subject could command JetStream, also through mappings and imports.
+	// It is called for each request.
+	IsUnsafeReply(subject []byte) bool
 	// AnswerRequest carries out a request for which IsRequest has returned true. op is a value, as in [Links].
 	AnswerRequest(op wire.Op)
 	// Refusal returns a participant's answer to a request without subscribers, or nil.
 	Refusal(subject []byte) []byte
-	// LogDenied logs that the client may not "publish" or "subscribe" to a subject.
+	// LogDenied logs that the client may not use a subject for an operation, such as "publish".
 	LogDenied(operation string, subject []byte)
 	// Name returns the client's name, and DescribeServer the broker's description. They are for traces.
 	Name() string

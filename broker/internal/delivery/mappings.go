@@ -63,6 +63,16 @@ func (t *Table) Map(published []byte) (meaning, alias []byte) {
 	return t.domain.Resolve(published)
 }
 
+// Destinations returns all subjects to which the account's mappings can send a message. It is nil if no mapping matches.
+func (t *Table) Destinations(published []byte) (subjects [][]byte) {
+	if m := t.mappings.Load(); m != nil {
+		for _, share := range m.sharesOf(published) {
+			subjects = append(subjects, share.mapping.Append(nil, published))
+		}
+	}
+	return subjects
+}
+
 // MappedSubjects returns the subjects that have a mapping.
 func (t *Table) MappedSubjects() (patterns []string) {
 	if mappings := t.mappings.Load(); mappings != nil {

@@ -6,11 +6,11 @@ const reservedQueue = "_sys_"
 // As in nats-server, clients may not publish to these subjects, or use these reply subjects. Most are
 // for messages between the servers of a cluster. This broker has no cluster, but a client may forward
 // its messages to a cluster. In the cluster, such a message would look as if a server had sent it.
-// $JS.ACK is reserved because a reply there would ack a message of a stream.
+// $JS is reserved because a responder would send an ack or a request to JetStream in the requester's place.
 var (
 	reservedSubjects = []prefix{{"_GR_.", 1}, {"$GR.", 1}}
 	raftSubjects     = []prefix{{"$NRG.", 0}} // only users of the system account may publish to them
-	reservedReplies  = []prefix{{"_R_.", 0}, {"_GR_.", 1}, {"$GR.", 1}, {"$JS.ACK.", 1}}
+	reservedReplies  = []prefix{{"_R_.", 0}, {"_GR_.", 1}, {"$GR.", 1}, {"$JS.", 1}}
 )
 
 // prefix is a reserved start of a subject. At least minRest bytes must follow it.

@@ -30,6 +30,7 @@ type testClient struct {
 	parser wire.Parser
 }
 
+func (c *testClient) IsUnsafeReply([]byte) bool { return false }
 func (c *testClient) LinksOf(_, _ []byte) Links { return nil }
 func (c *testClient) LogDenied(string, []byte)  {}
 func (c *testClient) Refusal([]byte) []byte     { return nil }

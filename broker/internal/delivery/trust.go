@@ -1,8 +1,6 @@
 package delivery
 
 import (
-	"slices"
-
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -35,7 +33,7 @@ func trustNeeded(published []byte) trust {
 	switch {
 	case !hasPrefix(published, "$JS"):
 		return mayBeStored
-	case isConsumerReply(published), hasPrefix(published, sourceReplyPrefix), isForBucket(published):
+	case IsConsumerReply(published), hasPrefix(published, sourceReplyPrefix), isForBucket(published):
 		return mayAnswer
 	case isInAPI(published):
 		return mayRequest
@@ -51,16 +49,8 @@ func isInAPI(s []byte) bool {
 	return hasPrefix(s, "$JS.API.") || subject.Match("$JS.*.API.>", s) || hasPrefix(s, "$JS.SNAPSHOT.RESTORE.")
 }
 
-// LeadsToAPI reports whether a client's message to a subject can become a request to the API of the client's account.
-func (t *Table) LeadsToAPI(published []byte) bool {
-	if isInAPI(published) {
-		return true
-	}
-	mappings := t.mappings.Load()
-	return mappings != nil && len(published) > 0 && slices.ContainsFunc(mappings.sharesOf(published), func(share mappedShare) bool {
-		return isInAPI(share.mapping.Append(nil, published))
-	})
-}
+// IsCommand reports whether JetStream acts on a message to s: it is a request to the API, or an answer to a consumer.
+func IsCommand(s []byte) bool { return hasPrefix(s, "$JS.") && (isInAPI(s) || IsConsumerReply(s)) }
 
 // isForBucket reports whether s is the subject of a key-value or object bucket in another server's domain. It has the
 // prefix of the API, but JetStream only stores the message. So a stream may republish to it.
@@ -69,8 +59,8 @@ func isForBucket(s []byte) bool {
 	return hasDomain && (subject.Match("$JS.*.API.$KV.>", s) || subject.Match("$JS.*.API.$O.>", s))
 }
 
-// isConsumerReply reports whether s is the reply subject of a delivery, a flow control request or a chunk of a backup.
-func isConsumerReply(s []byte) bool {
+// IsConsumerReply reports whether s is the reply subject of a delivery, a flow control request or a chunk of a backup.
+func IsConsumerReply(s []byte) bool {
 	return hasPrefix(s, "$JS.ACK.") || hasPrefix(s, "$JS.FC.") || hasPrefix(s, "$JS.SNAPSHOT.ACK.")
 }
 
@@ -92,7 +82,7 @@ func trustOfParticipant(op *wire.Op) trust {
 // trustOf returns the trust of a message from the peer, which has the route r. A delivery has two subjects: the peer's
 // permissions were checked for the destination, but streams and services act on the other one.
 func (peer *Peer) trustOf(r *route, op *wire.Op) trust {
-	isDelivery := isConsumerReply(op.Reply)
+	isDelivery := IsConsumerReply(op.Reply)
 	if !isDelivery {
 		return mayRequest
 	}
