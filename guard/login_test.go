@@ -19,13 +19,13 @@ import (
 )
 
 // startTLSCluster starts n servers whose certificate is valid for name. change gets the options of each one.
-func startTLSCluster(t *testing.T, ca *pki.Authority, name string, n int, change func(i int, o *server.Options)) []*server.Server {
+func startTLSCluster(t *testing.T, ca *pki.Authority, name string, n int, change func(o *server.Options)) []*server.Server {
 	t.Helper()
 	options := make([]server.Options, n)
 	for i := range options {
 		options[i].TLSConfig = ca.Server(name)
 		allowSlowLogins(&options[i])
-		change(i, &options[i])
+		change(&options[i])
 	}
 	return natsserver.StartCluster(t, options...)
 }
@@ -36,13 +36,10 @@ func TestSecondLineKeepsTLS(t *testing.T) {
 	for _, scheme := range []string{"tls", "nats"} {
 		t.Run(scheme, func(t *testing.T) {
 			t.Parallel()
-			ca := pki.New(t)
-			s := startTLSCluster(t, ca, "127.0.0.1", 2, func(i int, o *server.Options) { o.AllowNonTLS = i == 1 })
-			trust := func(o *nats.Options) error { // nats.Secure would demand TLS
-				o.TLSConfig = ca.Client()
-				return nil
-			}
-			nc, _ := connectWith(t, fmt.Sprintf("%s://%s,nats://%s", scheme, s[0].Addr(), s[1].Addr()), guard.Config{Heartbeat: never}, nats.DontRandomize(), trust)
+			first, _ := demandsTLS.serverOptions(t, scheme, "127.0.0.1")
+			second, _ := offersTLS.serverOptions(t, scheme, "127.0.0.1")
+			s := natsserver.StartCluster(t, first, second)
+			nc, _ := connectWith(t, fmt.Sprintf("%s://%s,nats://%s", scheme, s[0].Addr(), s[1].Addr()), guard.Config{Heartbeat: never}, nats.DontRandomize())
 			subscribeProtected(t, nc)
 			for _, c := range testenv.MustGet[*server.Connz](t)(s[1].Connz(nil)).Conns {
 				if c.Lang != "" && c.TLSVersion == "" {
@@ -55,9 +52,10 @@ func TestSecondLineKeepsTLS(t *testing.T) {
 
 // For a discovered IP address, nats.go checks the name of the server that has announced it, also after it has left that one.
 func TestTLSNameOfDiscoveredServer(t *testing.T) {
+	needDiscoveryWithTLS(t)
 	t.Parallel()
 	ca := pki.New(t)
-	s := startTLSCluster(t, ca, "localhost", 3, func(int, *server.Options) {})
+	s := startTLSCluster(t, ca, "localhost", 3, func(*server.Options) {})
 	// A server that stops can announce fewer servers. nats.go then forgets them, and learns them again without the name.
 	link := linkTo(t, s[0])
 	first := "tls://" + strings.Replace(link.Addr(), "127.0.0.1", "localhost", 1)
@@ -74,7 +72,7 @@ func TestTLSNameOfDiscoveredServer(t *testing.T) {
 func TestTLSNameOfGivenAddress(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
-	s := startTLSCluster(t, ca, "localhost", 2, func(_ int, o *server.Options) { o.Cluster.NoAdvertise = true })
+	s := startTLSCluster(t, ca, "localhost", 2, func(o *server.Options) { o.Cluster.NoAdvertise = true })
 	link := linkTo(t, s[0])
 	_, r := connectQuick(t, strings.Replace(link.Addr(), "127.0.0.1", "localhost", 1)+","+s[1].ClientURL(), nats.DontRandomize(), nats.Secure(ca.Client()))
 	testenv.Must(t, link.Vanish())
@@ -107,7 +105,7 @@ func TestSecondLineGivesUpItsPlace(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ca := pki.New(t)
-			s := startTLSCluster(t, ca, "127.0.0.1", 2, func(_ int, o *server.Options) {
+			s := startTLSCluster(t, ca, "127.0.0.1", 2, func(o *server.Options) {
 				file := filepath.Join(t.TempDir(), "nats.conf")
 				testenv.Must(t, os.WriteFile(file, []byte(tc.conf), 0o600))
 				testenv.Must(t, o.ProcessConfigFile(file))

@@ -2,7 +2,15 @@ package guard
 
 import (
 	"net/url"
+	"sync"
 	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/brokertest"
+	"vigil/heartbeat"
+	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestCompleteURL(t *testing.T) {
@@ -17,5 +25,30 @@ func TestCompleteURL(t *testing.T) {
 		if got := completeURL(&url.URL{Scheme: "wss", Host: host}, inUse, given); got != want {
 			t.Errorf("%s: %s, want %s", host, got, want)
 		}
+	}
+}
+
+// Since nats.go 1.56, one tls:// URL in SetServerPool turns TLS on for all servers. The next login must follow that, even
+// if the guard has not copied the new list. With the race detector, the test also finds reads that lack nats.go's lock.
+func TestSetServerPoolTurnsTLSOn(t *testing.T) {
+	t.Parallel()
+	plain := testenv.MustGet[*url.URL](t)(url.Parse(brokertest.Start(t).URL()))
+	guarded := Option(Config{Heartbeat: heartbeat.Within(testenv.Patience)})
+	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(plain.String(), nats.Timeout(testenv.Patience), guarded))
+	defer nc.Close()
+	pool, ok := any(nc).(interface{ SetServerPool([]string) error })
+	if !ok {
+		t.Skip("SKIP: this release of nats.go has no SetServerPool")
+	}
+	g := guardOf(nc)
+	testenv.Eventually(t, "the server's version", func() bool { return Status(nc).ServerVersion != "" })
+	target := search.Target{URL: plain, Address: plain.Host}
+	var logins sync.WaitGroup
+	logins.Go(func() { g.clientSpeaksFirst(plain) })
+	logins.Go(func() { g.reconnectOptions(target) })
+	testenv.Must(t, pool.SetServerPool([]string{plain.String(), "tls://" + plain.Host}))
+	logins.Wait()
+	if got := g.reconnectOptions(target).Secure; got != nc.Opts.Secure {
+		t.Errorf("Secure is %v for the guard, and %v for nats.go", got, nc.Opts.Secure)
 	}
 }

@@ -17,26 +17,36 @@ func option(o *nats.Options, name string) reflect.Value {
 	return fieldValue(reflect.ValueOf(o), name)
 }
 
-// handlerOptions are the fields with the program's handlers. nats.go changes some of them under its
-// lock.
-var handlerOptions = []string{
+// lockedOptions are the program's handlers, and the fields that SetServerPool writes since nats.go
+// 1.56. nats.go changes most of them under its lock.
+var lockedOptions = []string{
 	"ConnectedCB", "ClosedCB", "DisconnectedCB", "DisconnectedErrCB", "AsyncErrorCB",
 	"ReconnectedCB", "ReconnectErrCB", "DiscoveredServersCB", "LameDuckModeHandler",
+	"Secure", "TLSConfig",
 }
 
-// WithoutHandlers returns a copy of o. It does not read the handlers, so it does not need nats.go's
-// lock.
-func WithoutHandlers(o *nats.Options) (result nats.Options) {
-	from := reflect.ValueOf(o).Elem()
+// CopyOptions returns the options of nc without the handlers, and without TLSConfig, which is in a
+// Pool. It does not need nats.go's lock.
+func CopyOptions(nc *nats.Conn) (result nats.Options) {
+	from := reflect.ValueOf(&nc.Opts).Elem()
 	to := reflect.ValueOf(&result).Elem()
 	for i := range from.NumField() {
 		f := from.Type().Field(i)
-		if f.IsExported() && !slices.Contains(handlerOptions, f.Name) {
+		if f.IsExported() && !slices.Contains(lockedOptions, f.Name) {
 			to.Field(i).Set(from.Field(i))
 		}
 	}
+	result.Secure = isSecure(nc)
 	return result
 }
+
+// isSecure reads the option without nats.go's lock, because a blocked write holds that lock. An
+// earlier copy could miss a SetServerPool that has turned TLS on, and a login would then send the
+// password in plain text. The read is safe: nats.go only changes the value to true, and Go's memory
+// model guarantees the old or the new value of a bool.
+//
+//go:norace
+func isSecure(nc *nats.Conn) bool { return nc.Opts.Secure }
 
 // loginOptions are the fields with the program's callbacks for a login.
 var loginOptions = []string{
