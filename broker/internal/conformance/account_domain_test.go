@@ -37,13 +37,6 @@ func subjectsSoFar(t *testing.T, nc *nats.Conn, sub *nats.Subscription) string {
 	return strings.Join(subjects, " ")
 }
 
-func subscribeNow(t *testing.T, nc *nats.Conn, subject, queue string) *nats.Subscription {
-	t.Helper()
-	sub := leafPair{t: t}.subscribe(nc, subject, queue)
-	testenv.Must(t, nc.FlushTimeout(patience))
-	return sub
-}
-
 func publishNow(t *testing.T, nc *nats.Conn, subject string) {
 	t.Helper()
 	testenv.Must(t, nc.PublishRequest(subject, "inbox", nil))

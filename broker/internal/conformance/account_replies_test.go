@@ -35,6 +35,13 @@ var (
 	safeReplies   = strings.Fields("inbox old c.plain $JSC.R.x")
 )
 
+func subscribeNow(t *testing.T, nc *nats.Conn, subject, queue string) *nats.Subscription {
+	t.Helper()
+	sub := leafPair{t: t}.subscribe(nc, subject, queue)
+	testenv.Must(t, nc.FlushTimeout(patience))
+	return sub
+}
+
 func wantReplySubject(t *testing.T, sub *nats.Subscription, want string) {
 	t.Helper()
 	if m, err := sub.NextMsg(patience); err != nil || m.Reply != want {
@@ -163,6 +170,39 @@ func TestLeafNodeRequestNamesItsOwnAccount(t *testing.T) {
 		testenv.Must(t, err)
 		if !slices.Equal(m.Header["Nats-Request-Info"], []string{c.want}) || m.Header.Get("Key") != "value" || string(m.Data) != "x" {
 			t.Errorf("%+v: got %+v", c, m)
+		}
+	}
+}
+
+// The leaf node does not know the hub's imports. So it lets its own clients use them as reply subjects.
+// The API is that of a further server, which may carry out a request without a reply subject.
+func TestAnswerFromALeafNodeDoesNotReachAnImportedAPI(t *testing.T) {
+	b := startWithStreams(t, `imports: [{service: {account: B, subject: "$JS.far.API.>"}, to: "b.>"}]`, `exports: [{service: "$JS.far.API.>"}]`, "")
+	far, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"B","pass":"secret","name":"far"`)
+	far.write("LS+ $JS.far.API.>\r\nPING\r\n")
+	far.linesUntil(t, "PONG\n")
+	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"A","pass":"secret"`)
+	leaf.write("LMSG b.STREAM.DELETE.KEPT 0\r\n\r\n")
+	leaf.write("LMSG b.STREAM.DELETE.KEPT b.STREAM.DELETE.KEPT 0\r\n\r\n") // as RespondMsg of nats.go
+	leaf.write("LMSG b.INFO inbox 0\r\n\r\n")
+	if got := far.linesUntil(t, "MSG $JS.far.API.INFO"); strings.Contains(got, "DELETE") {
+		t.Errorf("the further server got:\n%s", got)
+	}
+}
+
+// nats-server trims the value, and skips a header that is empty or in lower case.
+func TestUnsafeTraceDestinationDoesNotReachALeafNode(t *testing.T) {
+	b := start(t, replyConfig(t, "b"))
+	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"A","pass":"secret"`)
+	leaf.write("LS+ work\r\nPING\r\n")
+	leaf.linesUntil(t, "PONG\n")
+	c := dialRaw(t, b.Addr().String())
+	c.write(`CONNECT {"user":"A","pass":"secret","headers":true,"verbose":false}` + "\r\n")
+	for _, lines := range []string{"Nats-Trace-Dest: rare ", "nats-trace-dest: inbox\r\nNats-Trace-Dest: rare", "Nats-Trace-Dest:\r\nNats-Trace-Dest: rare"} {
+		header := "NATS/1.0\r\n" + lines + "\r\n\r\n"
+		c.write(fmt.Sprintf("HPUB work %d %[1]d\r\n%s\r\nPUB work 0\r\n\r\n", len(header), header))
+		if got := leaf.linesUntil(t, "LMSG work 0"); strings.Contains(got, "rare") {
+			t.Errorf("the leaf node got:\n%s", got)
 		}
 	}
 }

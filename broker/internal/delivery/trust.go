@@ -82,6 +82,11 @@ func trustOfParticipant(op *wire.Op) trust {
 // trustOf returns the trust of a message from the peer, which has the route r. A delivery has two subjects: the peer's
 // permissions were checked for the destination, but streams and services act on the other one.
 func (peer *Peer) trustOf(r *route, op *wire.Op) trust {
+	// The peer does not know the names under which this account imports an API, so it accepts them as reply subjects.
+	// A request differs from an answer only in that it has a reply subject.
+	if r.links != nil && len(op.Reply) == 0 && !IsCommand(op.SID) {
+		return mayAnswer
+	}
 	isDelivery := IsConsumerReply(op.Reply)
 	if !isDelivery {
 		return mayRequest
