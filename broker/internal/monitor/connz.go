@@ -115,9 +115,8 @@ func (m *Monitor) Connz(q url.Values) (*Connz, error) {
 	if o.account != "" && o.open {
 		list = append(list, m.leafConns(o.account)...)
 	}
-	answer := &Connz{ID: m.server.ID, Now: now(), Total: len(list), Offset: o.offset, Limit: o.limit}
-	// As in nats-server, Total also counts the connections that are filtered out here.
 	list = slices.DeleteFunc(list, func(c *Conn) bool { return !o.wants(c) })
+	answer := &Connz{ID: m.server.ID, Now: now(), Total: len(list), Offset: o.offset, Limit: o.limit}
 	slices.SortFunc(list, func(x, y *Conn) int {
 		return cmp.Or(connOrders[o.sort](x, y), cmp.Compare(x.CID, y.CID))
 	})
