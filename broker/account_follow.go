@@ -43,7 +43,8 @@ func (r *routeLinks) EachImport(published []byte, f func(account string, mapped 
 // itself if a request or a reply must go on to a further account.
 func (r *routeLinks) follow(l *accountLink, path []*accountState, target []byte, op *wire.Op, origin delivery.Origin) (delivered bool) {
 	a, c, from := r.accounts, r.client, path[len(path)-1]
-	if l.service && !origin.MayCallService() {
+	mapped, alias := l.subject(target)
+	if l.service && !origin.MayCallService(mapped) {
 		c.LogDenied("publish", op.Subject)
 		return false
 	}
@@ -53,7 +54,6 @@ func (r *routeLinks) follow(l *accountLink, path []*accountState, target []byte,
 			return false
 		}
 	}
-	mapped, alias := l.subject(target)
 	// The imported service may be a request to the broker itself. The answer goes directly to the client.
 	if l.service {
 		if found := r.system.findRequest(mapped, l.to.name); found != nil {

@@ -28,16 +28,20 @@ type smallGrowth struct {
 	hubURL string
 }
 
+// leafSubjects are the permissions of the leaf connection. They allow only a part of $JS.>.
+const leafSubjects = `["*", "*.*", "_INBOX.>", "$KV.>", "$O.>", "$JS.*.API.>", "$JSC.R.>", "$JS.M.>", "$JS.ACK.>", "$JS.FC.>"]`
+
 func newSmallGrowth(t *testing.T) *smallGrowth {
 	natsserver.Need(t, "2.14", "vigil move")
 	leafAddr := fmt.Sprint("127.0.0.1:", testenv.Port(t))
 	o, err := server.ProcessConfigFile(writeConfig(t, fmt.Sprintf(`server_name: hub, leafnodes { listen: %q }
 		jetstream { store_dir: %q, domain: hub }
 		accounts { APP { jetstream { max_ack_pending: 100 }, users: [ { user: app, password: secret },
-			{ user: limited, password: secret, permissions { publish { deny: "$JS.API.STREAM.UPDATE.>" } } } ] } }`, leafAddr, t.TempDir())))
+			{ user: edge, password: secret, permissions { publish: %[3]s, subscribe: %[3]s } },
+			{ user: limited, password: secret, permissions { publish { deny: "$JS.API.STREAM.UPDATE.>" } } } ] } }`, leafAddr, t.TempDir(), leafSubjects)))
 	testenv.Must(t, err)
 	g := &smallGrowth{hubURL: strings.Replace(natsserver.Start(t, *o).ClientURL(), "nats://", withPassword, 1)}
-	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(fmt.Sprintf("url: %q", withPassword+leafAddr)))
+	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(fmt.Sprintf("url: %q", "nats://edge:secret@"+leafAddr)))
 	g.broker, err = jetstream.New(connectTo(t, g.leaf.url), jetstream.WithDefaultTimeout(testenv.Patience))
 	testenv.Must(t, err)
 	g.cluster, err = jetstream.New(connectTo(t, g.hubURL), jetstream.WithDefaultTimeout(testenv.Patience))

@@ -181,12 +181,18 @@ func TestAnswerFromALeafNodeDoesNotReachAnImportedAPI(t *testing.T) {
 	far, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"B","pass":"secret","name":"far"`)
 	far.write("LS+ $JS.far.API.>\r\nPING\r\n")
 	far.linesUntil(t, "PONG\n")
+	service := dialRaw(t, b.Addr().String())
+	service.write(`CONNECT {"user":"B","pass":"secret","verbose":false}` + "\r\nSUB $JS.far.API.> 1\r\nPING\r\n")
+	service.linesUntil(t, "PONG\n")
 	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"A","pass":"secret"`)
 	leaf.write("LMSG b.STREAM.DELETE.KEPT 0\r\n\r\n")
 	leaf.write("LMSG b.STREAM.DELETE.KEPT b.STREAM.DELETE.KEPT 0\r\n\r\n") // as RespondMsg of nats.go
 	leaf.write("LMSG b.INFO inbox 0\r\n\r\n")
 	if got := far.linesUntil(t, "MSG $JS.far.API.INFO"); strings.Contains(got, "DELETE") {
 		t.Errorf("the further server got:\n%s", got)
+	}
+	if got := service.linesUntil(t, "MSG $JS.far.API.INFO"); strings.Contains(got, "DELETE") {
+		t.Errorf("a client of the exporting account got:\n%s", got)
 	}
 }
 
