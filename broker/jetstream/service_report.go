@@ -64,11 +64,16 @@ type report struct {
 	parts []func()
 }
 
+// setTime sets the time of all engines.
+func (s *session) setTime(now time.Time) {
+	for _, c := range s.conns {
+		c.engine.setTime(now)
+	}
+}
+
 // fill does the next parts.
 func (r *report) fill(s *session) {
-	for _, c := range s.conns {
-		c.engine.setTime(time.Now())
-	}
+	s.setTime(time.Now())
 	meter := s.shared.memory.Meter()
 	for budget := meter.Step(); !budget.Spent() && len(r.parts) > 0; meter.Add(consumerWork) {
 		part := r.parts[0]
@@ -82,14 +87,9 @@ func (r *report) begin(s *session) {
 	q, cfg, limit := r.query, &s.service.cfg, s.shared.allUsage.limit
 	r.StreamReport = &service.StreamReport{Total: len(s.conns), Limits: service.StreamLimits(cfg.Limits), Config: service.StreamsConfig{
 		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Strict: true, Domain: cfg.Domain}}
-	r.DiskFree, r.API.Level = -1, service.APILevel
-	s.measureDisk(time.Now())
-	if g := &s.service.diskGuard; s.shared.disk != nil && g.disk.Size > 0 {
-		r.DiskFree = max(g.usable, 0)
-		if g.full() { // new messages are refused
-			r.DiskFree = 0
-		}
-	}
+	r.API.Level = service.APILevel
+	r.addDiskSpace(s)
+	r.addReachedLimits(s)
 	engines := make([]*engine, len(s.conns))
 	for i, c := range s.conns {
 		engines[i] = c.engine
@@ -132,6 +132,41 @@ func (r *report) begin(s *session) {
 		r.addStreams()
 	}
 	r.fill(s)
+}
+
+// addDiskSpace sets the free space, and reports a full disk.
+func (r *report) addDiskSpace(s *session) {
+	s.measureDisk(time.Now())
+	switch guard := &s.service.diskGuard; {
+	case s.shared.disk == nil || guard.disk.Size == 0:
+		r.DiskFree = -1
+	case guard.full() || guard.usesReserve():
+		r.DiskFree = 0
+		r.Refusals = append(r.Refusals, "streams refuse messages because the disk is full")
+	default:
+		r.DiskFree = guard.usable
+	}
+}
+
+// addReachedLimits reports the limits at which the streams of all accounts refuse messages.
+func (r *report) addReachedLimits(s *session) {
+	if len(s.conns) == 0 {
+		return
+	}
+	s.setTime(time.Now())
+	s.conns[0].engine.usage.correct() // any engine corrects the totals of all accounts
+	used, limit := s.shared.allUsage.used, s.shared.allUsage.limit
+	isReached := func(used, limit int64) bool { return limit > 0 && used >= limit } // 0 turns a storage off on purpose
+	if isReached(used.disk, limit.disk) {
+		r.DiskFree = 0
+		r.Refusals = append(r.Refusals, "streams on disk refuse messages at max_file_store")
+	}
+	if isReached(used.memory, limit.memory) {
+		r.Refusals = append(r.Refusals, "streams in memory refuse messages at max_memory_store")
+	}
+	if isReached(used.index, limit.index) {
+		r.Refusals = append(r.Refusals, "streams refuse new subjects and message IDs at memory_budget")
+	}
 }
 
 // checkLength adds parts that count the length of the report. The last one sets TooLong, or calls addStreams.

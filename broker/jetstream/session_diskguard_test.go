@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
@@ -83,18 +81,8 @@ func TestSmallDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	health := func(query string) string {
-		answer, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/healthz%s", monitor, query))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer answer.Body.Close()
-		text, err := io.ReadAll(answer.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return fmt.Sprint(answer.StatusCode, " ", string(text))
-	}
+	monitorAddr := fmt.Sprint("127.0.0.1:", monitor)
+	health := func(query string) string { return askMonitor(t, monitorAddr, "/healthz"+query) }
 	text := make([]byte, 500_000)
 	for round, empty := range []func(jetstream.Stream) error{
 		func(s jetstream.Stream) error { return s.Purge(t.Context()) },
@@ -120,6 +108,7 @@ func TestSmallDisk(t *testing.T) {
 		if got := health(""); !strings.HasPrefix(got, "503") || !strings.Contains(got, `"status": "unavailable"`) {
 			t.Errorf("round %d, with a full disk: %s", round, got)
 		}
+		awaitSummary(t, monitorAddr, "critical", "1 client: streams refuse messages because the disk is full")
 		for _, query := range []string{"?js-enabled-only=true", "?js-server-only=true"} {
 			if got := health(query); !strings.HasPrefix(got, "200") {
 				t.Errorf("round %d, with a full disk%s: %s", round, query, got)
@@ -137,5 +126,6 @@ func TestSmallDisk(t *testing.T) {
 		if got := health(""); !strings.HasPrefix(got, "200") {
 			t.Errorf("round %d, with an empty disk: %s", round, got)
 		}
+		awaitSummary(t, monitorAddr, "ok", "1 client, no problem found")
 	}
 }

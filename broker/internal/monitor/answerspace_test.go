@@ -32,6 +32,7 @@ func (s hugeSource) Leaves() []Leaf {
 }
 
 func (hugeSource) Conns(string, bool, bool) []*Conn { return nil }
+func (hugeSource) StreamProblem() (string, bool)    { return "", false }
 
 func (hugeSource) Streams(q service.StreamQuery) *service.StreamReport {
 	return &service.StreamReport{TooLong: q.Consumers && q.MaxLength > 0 && q.MaxLength < maxAnswer}

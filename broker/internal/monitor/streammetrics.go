@@ -30,7 +30,7 @@ func (m *Monitor) streamTotals(out *bytes.Buffer, table *metricTable) *service.S
 		{"max_memory", float64(r.Config.MaxMemory)}, {"max_storage", float64(r.Config.MaxDisk)},
 	})
 	if r.DiskFree >= 0 && disabled == 0 {
-		writeOwn(out, "vigil_broker_disk_free_bytes", "gauge", "Free disk space that streams may use, in bytes.", uint64(r.DiskFree))
+		writeOwn(out, "vigil_broker_disk_free_bytes", "gauge", "Free disk space that streams may use, in bytes. It is 0 at max_file_store.", uint64(r.DiskFree))
 	}
 	return r
 }

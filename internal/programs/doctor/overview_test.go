@@ -43,6 +43,23 @@ func TestOverview(t *testing.T) {
 	}
 }
 
+func TestOverviewOfAFullServer(t *testing.T) {
+	for _, c := range []struct {
+		quota   quota
+		level   Level
+		summary string
+	}{
+		{quota{99, 100}, Note, "No clients are connected"},
+		{quota{101, -1}, Note, "No clients are connected"},
+		{quota{101, 100}, Critical, "No clients are connected: server n1 has reached its storage limit for streams"},
+	} {
+		snapshot := SnapshotOf(Server{Name: "n1", Streams: []Stream{{Name: "S", serverQuota: c.quota}}})
+		if o := NewSurvey(snapshot, nil).Overview("", 1); o.Status != c.level || o.Summary != c.summary {
+			t.Errorf("%v: %v, %s", c.quota, o.Status, o.Summary)
+		}
+	}
+}
+
 // The column "Queued" has the same number as the reason for the state.
 func TestOverviewCountsAFullSocket(t *testing.T) {
 	now := time.Now()

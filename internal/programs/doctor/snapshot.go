@@ -60,6 +60,8 @@ type Server struct {
 	// broker's own page has them.
 	Refused  *uint64 `json:"-"`
 	DiskFree *int64  `json:"-"`
+	// StreamProblems has the reasons why streams cannot store messages. Only the broker's own page has them, too.
+	StreamProblems []string `json:"-"`
 
 	answeredJSZ    bool
 	answeredRoutez bool

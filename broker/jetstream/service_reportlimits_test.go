@@ -1,0 +1,80 @@
+package jetstream
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/broker"
+	"vigil/internal/testsupport/testenv"
+)
+
+// askMonitor returns the HTTP status and the body of an answer, with a space between them.
+func askMonitor(t *testing.T, addr, path string) string {
+	t.Helper()
+	answer, err := http.Get("http://" + addr + path)
+	testenv.Must(t, err)
+	defer answer.Body.Close()
+	body, err := io.ReadAll(answer.Body)
+	testenv.Must(t, err)
+	return fmt.Sprint(answer.StatusCode, " ", string(body))
+}
+
+// awaitSummary waits for a headline of the status page, which reuses its data for a second.
+func awaitSummary(t *testing.T, addr, status, summary string) {
+	t.Helper()
+	want := fmt.Sprintf(`"status":%q,"summary":%q`, status, summary)
+	testenv.Eventually(t, want, func() bool { return strings.Contains(askMonitor(t, addr, "/status.json"), want) })
+}
+
+// Monitoring shows a reached limit until there is space again, also if no further message arrives.
+func TestMonitoringAtALimit(t *testing.T) {
+	testenv.NeedAll(t)
+	const noDiskSpace = "\nvigil_broker_disk_free_bytes 0\n"
+	for _, c := range []struct {
+		limit   string
+		streams Config
+		budget  int
+		storage jetstream.StorageType
+		want    string
+	}{
+		{"max_file_store", Config{MaxDisk: 10_000, MaxMemory: -1}, 0, jetstream.FileStorage, "streams on disk refuse messages"},
+		{"max_memory_store", Config{MaxDisk: -1, MaxMemory: 10_000}, 0, jetstream.MemoryStorage, "streams in memory refuse messages"},
+		{"memory_budget", Config{MaxMemory: 100 * mb}, 8 * mb, jetstream.MemoryStorage, "streams refuse new subjects and message IDs"},
+	} {
+		t.Run(c.limit, func(t *testing.T) {
+			t.Parallel()
+			c.streams.Dir = t.TempDir()
+			b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, MemoryBudget: c.budget,
+				Participants: []broker.Participant{New(c.streams)}})
+			testenv.Must(t, err)
+			defer stop(t, b)
+			addr := b.MonitorAddr().String()
+			js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+			testenv.Must(t, err)
+			stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.*"}, Storage: c.storage})
+			testenv.Must(t, err)
+			for i := 0; err == nil; i++ {
+				_, err = js.Publish(t.Context(), fmt.Sprintf("s.%03000d", i), nil)
+			}
+
+			awaitSummary(t, addr, "critical", "1 client: "+c.want+" at "+c.limit)
+			if got := askMonitor(t, addr, "/healthz"); !strings.HasPrefix(got, "200") {
+				t.Errorf("/healthz: %s", got)
+			}
+			if isZero := strings.Contains(askMonitor(t, addr, "/metrics"), noDiskSpace); isZero != (c.storage == jetstream.FileStorage) {
+				t.Errorf("the free disk space is 0: %v", isZero)
+			}
+
+			testenv.Must(t, stream.Purge(t.Context()))
+			awaitSummary(t, addr, "ok", "1 client, no problem found")
+			if strings.Contains(askMonitor(t, addr, "/metrics"), noDiskSpace) {
+				t.Error("the free disk space is 0 after a purge")
+			}
+		})
+	}
+}
