@@ -99,6 +99,7 @@ func TestGrowing(t *testing.T) {
 	t.Run("move undone", g.testMoveUndone)
 	t.Run("move buckets", g.testMoveBuckets)
 	t.Run("move special streams", g.testMoveSpecialStreams)
+	t.Run("move warns of a copy", g.testMoveWarnsOfCopy)
 	t.Run("move refused", g.testMoveRefused)
 }
 

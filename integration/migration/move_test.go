@@ -293,6 +293,19 @@ func (g *growth) testMoveBuckets(t *testing.T) {
 	}
 }
 
+func (g *growth) testMoveWarnsOfCopy(t *testing.T) {
+	g.addStream(t, jetstream.StreamConfig{Name: "COPIED"}, 1)
+	account, err := g.broker.AccountInfo(t.Context())
+	testenv.Must(t, err)
+	_, err = g.cluster.CreateStream(t.Context(), jetstream.StreamConfig{Name: "COPY",
+		Sources: []*jetstream.StreamSource{{Name: "COPIED", Domain: account.Domain}}})
+	testenv.Must(t, err)
+	if out := g.move(t, "COPIED"); !strings.Contains(out, "warning: the cluster's stream COPY copies") {
+		t.Errorf("want a warning for COPY:\n%s", out)
+	}
+	testenv.Must(t, g.cluster.DeleteStream(t.Context(), "COPY"))
+}
+
 // Each stream gets one more message after the move, which must have the next sequence.
 func (g *growth) testMoveSpecialStreams(t *testing.T) {
 	ctx := t.Context()

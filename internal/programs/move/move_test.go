@@ -151,3 +151,19 @@ func TestMoveConsumerAfterDeletedMessages(t *testing.T) {
 		t.Errorf("next sequence %d, want 9", got)
 	}
 }
+
+func TestCopiesOf(t *testing.T) {
+	const atEdge = `{"name":"S","external":{"api":"$JS.edge.API"}}`
+	streams := []Stream{
+		*parseStream(t, `"name":"S","mirror":`+atEdge),
+		*parseStream(t, `"name":"MIRROR","mirror":`+atEdge),
+		*parseStream(t, `"name":"ALL","sources":[{"name":"T"},`+atEdge+`]`),
+		*parseStream(t, `"name":"LOCAL","mirror":{"name":"S"}`),
+		*parseStream(t, `"name":"FAR","mirror":{"name":"S","external":{"api":"$JS.far.API"}}`),
+	}
+	for prefix, want := range map[string]string{"": "LOCAL", domainAPI("edge"): "MIRROR ALL"} {
+		if got := strings.Join(copiesOf("S", prefix, streams), " "); got != want {
+			t.Errorf("through %q: %q, want %q", prefix, got, want)
+		}
+	}
+}
