@@ -121,6 +121,27 @@ func TestRestoreSamples(t *testing.T) {
 	}
 }
 
+// A stream keeps its messages and consumers when these limits are lowered, so its backup has them, too.
+func TestRestoreAfterLoweredLimits(t *testing.T) {
+	const limits = `,"max_msg_size":1,"max_consumers":1,"consumer_limits":{"max_ack_pending":5,"inactive_threshold":1000000000}`
+	backup := compress(entriesOf(t, `{"first_seq":1,"last_seq":1,"consumer_count":2}`, func(w *archive.Writer) {
+		for _, name := range []string{"a", "b"} {
+			w.Message(&archive.Message{Subject: []byte("consumers/" + name),
+				Payload: fmt.Appendf(nil, `{"config":{"durable_name":%q,"ack_policy":"none","deliver_subject":"out"},"state":{}}`, name)})
+		}
+		w.Message(&archive.Message{Seq: 1, Time: 1, Subject: []byte("B"), Payload: []byte("large")})
+	}))
+	r := newTransferEngine(t)
+	r.engine.account.MaxConsumers = 1
+	r.expectParts("above the account's limit", r.restore(limits, backup, 1000), "maximum consumers")
+	r.engine.account.MaxConsumers = 0
+	r.expectParts("above the stream's limits", r.restore(limits, backup, 1000), `"messages":1,`, `"consumer_count":2`)
+	r.expectParts("a new consumer", r.answerTo("CONSUMER.CREATE.B.c", `{"stream_name":"B","config":{"name":"c"}}`), "maximum consumers")
+	if info := r.answerTo("CONSUMER.INFO.B.a", ""); strings.Contains(info, "inactive_threshold") {
+		t.Errorf("the restored consumer can expire: %s", info)
+	}
+}
+
 func TestRestoreErrors(t *testing.T) {
 	sample := sampleEntries(t)
 	message := func(m archive.Message) []byte {

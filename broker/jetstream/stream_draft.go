@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 
 	"vigil/broker/internal/archive"
@@ -118,12 +117,9 @@ func (d *draft) AddWork(work int) (endStep bool) {
 	return d.budget.Spent()
 }
 
-// Message stores a message with its sequence and time.
+// Message stores a message with its sequence and time. max_msg_size does not apply: the message may be older than that limit.
 func (d *draft) Message(m *archive.Message) error {
 	s := d.stream
-	if api.Exceeds(int64(len(m.Header)+len(m.Payload)), s.config.MaxMsgSize) {
-		return fmt.Errorf("message sequence %d exceeds maximum message size", m.Seq)
-	}
 	id, received := "", min(m.Time-s.clock.Offset, s.clock.Now)
 	if s.clock.Now-received < int64(s.config.Duplicates) {
 		value, _ := wire.FindHeader(m.Header, headerMsgID)

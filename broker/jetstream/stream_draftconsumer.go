@@ -25,9 +25,14 @@ func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, e
 	}
 	config.Name = cmp.Or(config.Name, a.Name)
 	config.Replicas = min(config.Replicas, 1) // the client can change that only for the stream
-	config = config.WithDefaults(s.config.ConsumerLimits, limits)
+	// The consumer may be older than the stream's consumer_limits and max_consumers. The account's limits apply.
+	config = config.WithDefaults(api.ConsumerLimits{}, limits)
+	maxConsumers := s.config.MaxConsumers
+	if maxConsumers > 0 {
+		maxConsumers = math.MaxInt
+	}
 	config.ApplyLimits(limits)
-	if err := cmp.Or(config.Check(&s.config, limits, s.meter), s.checkNewConsumer(&config, nil)); err != nil {
+	if err := cmp.Or(config.Check(&s.config, limits, s.meter), s.checkNewConsumer(&config, nil, maxConsumers)); err != nil {
 		return config, err
 	}
 	switch state := a.State; {
