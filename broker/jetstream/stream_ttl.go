@@ -167,6 +167,27 @@ func (s *stream) removeExpired(m *store.Message) {
 	s.add(&newMessage{subject: subject, header: header, copied: true}, "", s.clock.Wall())
 }
 
+// expireIDs frees some expired message IDs, which a stream without new messages would keep. It returns the time of its
+// next call.
+func (s *stream) expireIDs() (next int64) {
+	if s.nextIDExpiry() <= s.clock.Now {
+		s.forgetExpiredIDs()
+		s.usageChanged()
+	}
+	return max(s.nextIDExpiry(), s.clock.Now)
+}
+
+// nextIDExpiry returns the time at which expireIDs has work. It is a second late, so that one call frees many IDs.
+func (s *stream) nextIDExpiry() int64 {
+	received, ok := s.duplicates.Oldest()
+	if !ok {
+		return math.MaxInt64
+	}
+	age := time.Duration(s.clock.Now - received) // received is negative for some IDs from before a restart
+	left := s.config.Duplicates - age
+	return clock.After(s.clock.In(time.Second), left)
+}
+
 // loadDueTimes loads the TTLs and schedules from the store.
 func (s *stream) loadDueTimes() {
 	s.ttls, s.schedules = due.Load(s.stored, ttlsName), due.Load(s.stored, schedulesName)

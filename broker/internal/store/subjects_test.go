@@ -102,3 +102,21 @@ func sequencesOf(st *Stream, subject string) (list []uint64) {
 		list, seq = append(list, m.Seq), next
 	}
 }
+
+func TestThinnedIndexMergesItsBlocks(t *testing.T) {
+	const subjects = 100 * blockSize
+	for _, stride := range []int{1, subjects - 1, 7919} { // rising, falling and scattered
+		x := subjectIndex{meter: new(Meter)}
+		for i := range subjects {
+			x.add(fmt.Appendf(nil, "%05d", i), 1)
+		}
+		for i := range subjects {
+			if n := i * stride % subjects; n%100 > 0 {
+				x.remove(fmt.Sprintf("%05d", n))
+			}
+		}
+		if left := len(slices.Collect(x.all())); left != subjects/100 || len(x.blocks) > 1+4*left/blockSize {
+			t.Errorf("stride %d: %d subjects have %d blocks", stride, left, len(x.blocks))
+		}
+	}
+}

@@ -1,53 +1,56 @@
 package consumer
 
+import "vigil/broker/internal/shrink"
+
 // deliveryTable maps sequences to deliveries. A map of pointers would need an allocation for each
 // message, and the garbage collector would follow a million pointers while all streams wait for a CPU.
 type deliveryTable struct {
-	// slots has the position of each delivery in blocks. free has the unused positions.
-	slots  map[uint64]uint32
-	blocks []*[deliveryBlockLen]delivery
-	free   []uint32
+	// slots has the position of each delivery in blocks. The positions have no gaps, so the unused blocks are the last ones.
+	slots  shrink.Map[uint64, int]
+	blocks []*[deliveryBlockLen]deliverySlot
 }
 
-const (
-	deliveryBlockLen = 16
-	// An empty table keeps its memory if it has at most maxKeptBlocks, which suffice for the default
-	// of max_ack_pending.
-	maxKeptBlocks = 64
-)
+type deliverySlot struct {
+	seq      uint64
+	delivery delivery
+}
 
-func (t *deliveryTable) at(slot uint32) *delivery {
+const deliveryBlockLen = 16
+
+func (t *deliveryTable) at(slot int) *deliverySlot {
 	return &t.blocks[slot/deliveryBlockLen][slot%deliveryBlockLen]
 }
 
-// get returns a delivery, or nil. After its removal, the result is valid until the next call of add.
+// get returns a delivery, or nil. The result is valid until any delivery is removed.
 func (t *deliveryTable) get(seq uint64) *delivery {
-	if slot, ok := t.slots[seq]; ok {
-		return t.at(slot)
+	if slot, ok := t.slots.Lookup(seq); ok {
+		return &t.at(slot).delivery
 	}
 	return nil
 }
 
 // add adds a sequence that the table does not have.
 func (t *deliveryTable) add(seq uint64, d delivery) *delivery {
-	if t.slots == nil {
-		t.slots = make(map[uint64]uint32)
+	slot := t.slots.Len()
+	if slot == len(t.blocks)*deliveryBlockLen {
+		t.blocks = append(t.blocks, new([deliveryBlockLen]deliverySlot))
 	}
-	slot := uint32(len(t.slots)) // right if there are no gaps
-	if n := len(t.free); n > 0 {
-		slot, t.free = t.free[n-1], t.free[:n-1]
-	} else if int(slot) == len(t.blocks)*deliveryBlockLen {
-		t.blocks = append(t.blocks, new([deliveryBlockLen]delivery))
-	}
-	t.slots[seq], *t.at(slot) = slot, d
-	return t.at(slot)
+	t.put(slot, deliverySlot{seq, d})
+	return &t.at(slot).delivery
 }
 
-// remove removes a sequence that the table has.
+func (t *deliveryTable) put(slot int, content deliverySlot) {
+	*t.at(slot) = content
+	t.slots.Set(content.seq, slot)
+}
+
+// remove removes a sequence that the table has. The last delivery takes its slot.
 func (t *deliveryTable) remove(seq uint64) {
-	t.free = append(t.free, t.slots[seq])
-	delete(t.slots, seq)
-	if len(t.slots) == 0 && len(t.blocks) > maxKeptBlocks {
-		*t = deliveryTable{}
+	last := t.at(t.slots.Len() - 1)
+	t.put(t.slots.Get(seq), *last)
+	t.slots.Delete(seq)
+	if n := len(t.blocks); shrink.IsSparse(t.slots.Len(), n*deliveryBlockLen) {
+		t.blocks[n-1] = nil
+		t.blocks = shrink.Slice(t.blocks[:n-1])
 	}
 }

@@ -2,8 +2,11 @@ package consumer
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
+	"time"
 
+	"vigil/broker/internal/shrink"
 	"vigil/broker/jetstream/internal/seqs"
 )
 
@@ -12,7 +15,7 @@ func TestUnackedMessages(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	u, want := newUnackedMessages(), make(map[uint64]delivery)
 	for round := range 60_000 {
-		seq := 1 + rng.Uint64N(2*maxKeptBlocks*deliveryBlockLen)
+		seq := 1 + rng.Uint64N(2*shrink.Spare)
 		d, emptying := u.get(seq), round/5000%2 == 1
 		switch model, ok := want[seq]; {
 		case ok != (d != nil) || ok && *d != model:
@@ -43,8 +46,38 @@ func TestUnackedMessages(t *testing.T) {
 		if u.len() != len(want) || u.seqs.First() != first || u.redelivered != redelivered {
 			t.Fatalf("round %d: %d messages from %d on, %d redelivered, want %d, %d and %d", round, u.len(), u.seqs.First(), u.redelivered, len(want), first, redelivered)
 		}
-		if len(want) == 0 && len(u.bySeq.blocks) > maxKeptBlocks {
-			t.Fatalf("round %d: an empty table has %d blocks", round, len(u.bySeq.blocks))
+		if shrink.IsSparse(len(want), len(u.bySeq.blocks)*deliveryBlockLen) {
+			t.Fatalf("round %d: %d messages have %d blocks", round, len(want), len(u.bySeq.blocks))
 		}
+	}
+}
+
+// Acks and progress reports leave few deadlines, and the unacked messages keep theirs.
+func TestInvalidDeadlinesAreRemoved(t *testing.T) {
+	const messages = 10_000
+	r := newRig(t, `"ack_policy":"explicit"`, messages)
+	check := func(after string) {
+		if n := r.deadlines.Len(); n > 2*shrink.Spare {
+			t.Errorf("after the %s, %d messages have %d deadlines", after, r.unacked.len(), n)
+		}
+	}
+	r.fetch(messages)
+	for seq := uint64(1); seq <= messages; seq++ {
+		if seq%4000 != 1 {
+			r.answer(seq, "+ACK")
+		}
+	}
+	check("acks")
+	for range messages {
+		r.env.Clock.Now++
+		r.answer(1, "+WPI")
+	}
+	check("progress reports")
+	r.env.Clock.Now += int64(time.Hour)
+	for done := false; !done; {
+		done = r.requeueExpired()
+	}
+	if want := []uint64{4001, 8001, 1}; !slices.Equal(r.redeliveries, want) {
+		t.Errorf("%v are delivered again, want %v", r.redeliveries, want)
 	}
 }

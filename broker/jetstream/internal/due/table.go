@@ -5,6 +5,7 @@ package due
 import (
 	"encoding/binary"
 
+	"vigil/broker/internal/shrink"
 	"vigil/broker/internal/store"
 )
 
@@ -38,7 +39,7 @@ func (d *Table) Config() []byte {
 // apply sets the time of a message. The time 0 removes it.
 func (d *Table) apply(change Time) {
 	h := &d.heap
-	switch i, found := h.positions[change.Seq]; {
+	switch i, found := h.positions.Lookup(change.Seq); {
 	case found && change.At == 0:
 		h.remove(i)
 	case found:
@@ -46,7 +47,7 @@ func (d *Table) apply(change Time) {
 		h.fix(i)
 	case change.At != 0:
 		if h.positions == nil {
-			h.positions = make(map[uint64]int)
+			h.positions = new(shrink.Map[uint64, int])
 		}
 		h.Add(change)
 	}
@@ -119,7 +120,7 @@ func (d *Table) Has(seq uint64) bool {
 	if d.heap.list.Len() == 0 { // faster than the map, and each message causes calls
 		return false
 	}
-	_, ok := d.heap.positions[seq]
+	_, ok := d.heap.positions.Lookup(seq)
 	return ok
 }
 

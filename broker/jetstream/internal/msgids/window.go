@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"vigil/broker/internal/shrink"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/seqs"
 )
@@ -20,7 +21,7 @@ type Window struct {
 	order seqs.List[receivedID]
 	first int
 	// numbers has the number of the latest element of order for each ID.
-	numbers map[string]int
+	numbers shrink.Map[string, int]
 	// expiredBefore is the highest argument of forget. order may still have earlier IDs.
 	expiredBefore int64
 	idBytes       int // total length of all IDs
@@ -45,7 +46,7 @@ const duplicatesName = "*"
 // a stream in memory, whose IDs are not stored. clockOffset is the wall clock minus the monotonic
 // clock.
 func Load(st *store.Stream, volatile bool, now, clockOffset int64) *Window {
-	d := &Window{numbers: make(map[string]int), expiredBefore: math.MinInt64, stream: st}
+	d := &Window{expiredBefore: math.MinInt64, stream: st}
 	if volatile {
 		return d
 	}
@@ -99,7 +100,7 @@ func (d *Window) freeze() store.Frozen {
 
 // SeqOf returns the sequence of the message with an ID, or 0 if the ID is unknown or has expired.
 func (d *Window) SeqOf(id string) uint64 {
-	if number, ok := d.numbers[id]; ok {
+	if number, ok := d.numbers.Lookup(id); ok {
 		if s := d.order.At(number - d.first); s.received >= d.expiredBefore {
 			return s.seq
 		}
@@ -138,7 +139,7 @@ func (d *Window) Memory() int { return d.idBytes + idMemory*d.order.Len() }
 // remember does the same as add, but does not change the store.
 func (d *Window) remember(r receivedID) {
 	if d.SeqOf(r.id) < r.seq { // of two messages with the same ID, Load can add the older one last
-		d.numbers[r.id] = d.first + d.order.Len()
+		d.numbers.Set(r.id, d.first+d.order.Len())
 	}
 	d.order.Push(r)
 	d.idBytes += len(r.id)
@@ -154,6 +155,14 @@ func (d *Window) IDOf(seq uint64) string {
 	return ""
 }
 
+// Oldest returns the arrival of the first ID that needs memory, on the monotonic clock. ok is false without IDs.
+func (d *Window) Oldest() (received int64, ok bool) {
+	if d.order.Len() == 0 {
+		return 0, false
+	}
+	return d.order.At(0).received, true
+}
+
 // manyIDs is the number of IDs above which a new map is faster than deleting all of them. ForgetWork is the work to delete one.
 const manyIDs, ForgetWork = 500, 2
 
@@ -165,12 +174,12 @@ func (d *Window) Forget(before int64, meter *store.Meter) {
 		return
 	}
 	if n > manyIDs && d.order.At(n-1).received < d.expiredBefore {
-		d.numbers, d.order, d.idBytes = make(map[string]int), seqs.List[receivedID]{}, 0
+		d.numbers, d.order, d.idBytes = shrink.Map[string, int]{}, seqs.List[receivedID]{}, 0
 	}
 	for budget := meter.Step(); d.order.Len() > 0 && !budget.Spent() && d.order.At(0).received < d.expiredBefore; d.first++ {
 		id := d.order.At(0).id
-		if d.numbers[id] == d.first { // no later message has the same ID
-			delete(d.numbers, id)
+		if d.numbers.Get(id) == d.first { // no later message has the same ID
+			d.numbers.Delete(id)
 		}
 		d.idBytes -= len(id)
 		d.order.DropFirst()

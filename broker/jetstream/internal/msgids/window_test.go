@@ -50,7 +50,7 @@ func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
 		ids    int
 	}{{hour, 3}, {hour + 1, 2}, {hour + second + 1, 1}, {hour + 10*second, 1}, {hour + 10*second + 1, 0}} {
 		d.Forget(step.before, new(store.Meter))
-		if len(d.numbers) != step.ids {
+		if d.numbers.Len() != step.ids {
 			t.Errorf("without IDs from before %v: %v, want %d", time.Duration(step.before), d.numbers, step.ids)
 		}
 	}
@@ -72,14 +72,14 @@ func TestManyMessageIDsExpire(t *testing.T) {
 	}
 	want, frozen := d.state(), d.freeze()
 	d.Forget(n-1, new(store.Meter))
-	if len(d.numbers) != n-forgottenPerStep || d.SeqOf(fmt.Sprint(n-2)) != 0 || d.SeqOf(fmt.Sprint(n-1)) != n {
-		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.numbers), d.SeqOf(fmt.Sprint(n-2)), d.SeqOf(fmt.Sprint(n-1)))
+	if d.numbers.Len() != n-forgottenPerStep || d.SeqOf(fmt.Sprint(n-2)) != 0 || d.SeqOf(fmt.Sprint(n-1)) != n {
+		t.Errorf("%d IDs; the last two have the messages %d and %d", d.numbers.Len(), d.SeqOf(fmt.Sprint(n-2)), d.SeqOf(fmt.Sprint(n-1)))
 	}
 	d.Add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)
 	for range 4 {
 		d.Forget(n-1, new(store.Meter))
 	}
-	if len(d.numbers) != 2 || d.SeqOf(fmt.Sprint(n-2)) != n+1 {
+	if d.numbers.Len() != 2 || d.SeqOf(fmt.Sprint(n-2)) != n+1 {
 		t.Errorf("the IDs are %v, want two", d.numbers)
 	}
 	if !slices.Equal(frozen.State().Join(), want) {

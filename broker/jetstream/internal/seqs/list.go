@@ -1,6 +1,10 @@
 package seqs
 
-import "slices"
+import (
+	"slices"
+
+	"vigil/broker/internal/shrink"
+)
 
 // List is a list that can have millions of elements. It keeps them in blocks, so no operation
 // copies all of them. The zero value is an empty list.
@@ -67,7 +71,7 @@ func (l *List[T]) DropFirst() {
 		*l = List[T]{}
 	case listBlockLen:
 		l.blocks[0] = listBlock[T]{}
-		l.blocks, l.first, l.end = l.blocks[1:], 0, l.end-listBlockLen
+		l.blocks, l.first, l.end = shrink.DropFirst(l.blocks, 1), 0, l.end-listBlockLen
 	}
 }
 
@@ -76,7 +80,7 @@ func (l *List[T]) DropLast() {
 	l.end--
 	if last := len(l.blocks) - 1; last > int(l.end/listBlockLen)+1 {
 		l.blocks[last] = listBlock[T]{}
-		l.blocks = l.blocks[:last]
+		l.blocks = shrink.Slice(l.blocks[:last])
 	}
 }
 

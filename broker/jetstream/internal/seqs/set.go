@@ -6,6 +6,8 @@ import (
 	"math/bits"
 	"slices"
 	"sort"
+
+	"vigil/broker/internal/shrink"
 )
 
 // Set is a sorted set of sequences. A million neighbouring ones need 250 KB, so a copy takes
@@ -94,10 +96,10 @@ func (s *Set) Remove(seq uint64) {
 	s.n--
 	s.blocks[b][i].bits &^= bit
 	if s.blocks[b][i].bits == 0 {
-		s.blocks[b] = slices.Delete(s.blocks[b], i, i+1)
+		s.blocks[b] = shrink.Slice(slices.Delete(s.blocks[b], i, i+1))
 	}
 	if len(s.blocks[b]) == 0 && s.n > 0 {
-		s.blocks = slices.Delete(s.blocks, b, b+1)
+		s.blocks = shrink.Slice(slices.Delete(s.blocks, b, b+1))
 	}
 }
 

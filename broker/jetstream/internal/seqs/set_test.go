@@ -41,3 +41,21 @@ func TestSeqSetIsLikeAMap(t *testing.T) {
 		}
 	}
 }
+
+func TestThinnedSetFreesItsWords(t *testing.T) {
+	const words = 100 * maxBlockWords
+	var s Set
+	for i := range uint64(words) {
+		s.Add(64 * i)
+	}
+	for i := range uint64(words) {
+		if i%100 > 0 {
+			s.Remove(64 * i)
+		}
+	}
+	for _, block := range s.blocks {
+		if cap(block) > maxBlockWords/4 {
+			t.Fatalf("%d words keep space for %d", len(block), cap(block))
+		}
+	}
+}

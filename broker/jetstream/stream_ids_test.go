@@ -1,0 +1,27 @@
+package jetstream
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestQuietStreamFreesExpiredIDs(t *testing.T) {
+	r := newTestEngine(t)
+	s := r.engine.streams["S"]
+	add := func(id string) uint64 { return s.add(&newMessage{subject: []byte("s.a")}, id, s.clock.Wall()) }
+	for i := range 5000 {
+		add(fmt.Sprint(i))
+	}
+	r.run()
+	r.advance(time.Minute)
+	late := add("late")
+	r.advance(s.config.Duplicates - time.Second)
+	if memory, seq := s.duplicates.Memory(), s.duplicates.SeqOf("late"); memory > 200 || seq != late {
+		t.Errorf("one ID needs %d bytes, and has the message %d, want %d", memory, seq, late)
+	}
+	r.advance(time.Minute)
+	if memory := s.duplicates.Memory(); memory > 0 {
+		t.Errorf("expired IDs keep %d bytes", memory)
+	}
+}
