@@ -135,7 +135,7 @@ func TestUnreadableWhileRunning(t *testing.T) {
 			return unblock
 		},
 		"compaction": func(b *blockedStore, st *Stream) func() {
-			b.compaction = st.newCompaction(0)
+			b.compaction = &compaction{stream: st, old: []*segment{st.segments[0]}, fresh: st.newSegment()}
 			return b.block(firstFile)
 		},
 		"backup": func(b *blockedStore, st *Stream) func() {
