@@ -59,7 +59,7 @@ func (st *Stream) next(seq uint64, f Filter, budget Budget) (m Message, found bo
 				st.store.cache.lastStream, st.store.cache.lastLocation = st, loc
 				return m, true, m.Seq + 1
 			}
-			st.meter.Add(m.Work())
+			st.meter.Add(m.Work() + len(f)/entriesPerWork)
 			if budget.Spent() && c.fitsCache() { // the next call would read a larger chunk again
 				return Message{}, false, m.Seq + 1
 			}

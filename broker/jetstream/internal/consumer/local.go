@@ -65,6 +65,7 @@ func (c *State) CheckUpdate(config *api.ConsumerConfig) *api.Error {
 // Configure sets a new configuration.
 func (c *State) Configure(config api.ConsumerConfig) {
 	c.Config, c.Filter = config, config.Filter()
+	c.cursor = store.Cursor{}
 	c.upcoming, c.hasAllUpcoming = nil, false
 	c.push.configure(&config)
 }
