@@ -20,6 +20,8 @@ type cache struct {
 	// lastStream is nil if the place is not valid any more.
 	lastStream   *Stream
 	lastLocation location
+
+	entries entryReader // reads single entries of the chunks that are not cached
 }
 
 // chunkID identifies a chunk: the one with the index k in a segment.

@@ -2,10 +2,13 @@ package store
 
 //vigil:pure
 
-import "sort"
+import (
+	"slices"
+	"sort"
+)
 
 // chunk is a part of a segment: consecutive entries with a total of about Config.ChunkSize bytes.
-// An entry is a message in a file, see message.go. A chunk is read and cached as a whole.
+// An entry is a message in a file, see message.go. A chunk is verified and cached as a whole.
 type chunk struct {
 	data []byte
 	// starts has the offset of each entry in data.
@@ -23,6 +26,8 @@ type chunk struct {
 	// then known.
 	gap, lost   int
 	consecutive bool
+	// allStarts also has the offsets of the lost entries, which gives their places. It is nil if a length is damaged.
+	allStarts []uint32
 }
 
 // add adds the entry that starts at offset start and ends at the end of data.
@@ -57,6 +62,8 @@ func (c *chunk) entryNumber(i int) uint32 {
 	case c.lost == 0: // no entry is missing
 	case c.consecutive:
 		return c.firstNumber + uint32(c.seq(i)-c.first)
+	case c.allStarts != nil:
+		i, _ = slices.BinarySearch(c.allStarts, c.starts[i])
 	case i >= c.gap:
 		i += c.lost
 	}
@@ -80,7 +87,24 @@ func (key checksum) parseChunk(data []byte, count int, first, end uint64) *chunk
 		offset = key.search(data, offset+1, next, end, &budget)
 	}
 	c.lost = count - len(c.starts)
+	if c.lost > 0 {
+		if all := appendStarts(nil, data); len(all) == count {
+			c.allStarts = all
+		}
+	}
 	return c
+}
+
+// appendStarts appends the offsets of the complete entries in data. It follows their lengths, and verifies nothing.
+func appendStarts(starts []uint32, data []byte) []uint32 {
+	for offset := 0; ; {
+		size := entrySize(data[offset:])
+		if size == 0 {
+			return starts
+		}
+		starts = append(starts, uint32(offset))
+		offset += size
+	}
 }
 
 // searchWork limits the search for undamaged entries. A payload can contain many bytes that look

@@ -61,7 +61,7 @@ func (st *Stream) find(seq uint64) (location, bool) {
 	return location{}, false
 }
 
-// locate returns the place of the message with a sequence. It reads at most one chunk.
+// locate returns the place of the message with a sequence. The location's chunk may have only this message.
 func (st *Stream) locate(seq uint64) (location, bool) {
 	n := st.segmentAt(seq)
 	if seq < st.first || n == len(st.segments) || seq < st.segments[n].first {
@@ -73,7 +73,7 @@ func (st *Stream) locate(seq uint64) (location, bool) {
 	if seg.isEmpty(k) {
 		return location{}, false
 	}
-	c := st.load(seg, k)
+	c := st.loadFor(seg, k, seq)
 	i := c.indexFrom(seq)
 	return location{seg, c, i}, i < len(c.starts) && c.seq(i) == seq && !seg.isDeleted(c, i)
 }
