@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"vigil/integration/internal/commands"
+	"vigil/internal/lab/cluster"
 	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {
+	cluster.Play()
 	defer commands.Remove()
 	testenv.SideBySide(4) // with more processes at a time, a login could exceed the clients' timeout
 	m.Run()

@@ -55,11 +55,17 @@ func startBenchServer(b *testing.B, name string) string {
 	if name == "nats-server" {
 		return natsserver.Start(b, server.Options{JetStream: true, StoreDir: b.TempDir()}).ClientURL()
 	}
+	url, _ := startBenchBroker(b)
+	return url
+}
+
+// startBenchBroker starts the broker with JetStream as a process.
+func startBenchBroker(b *testing.B) (url string, pid int) {
 	cmd := exec.CommandContext(b.Context(), commands.Path(b, "vigil"), "broker", "-p", "-1", "--jetstream", "--store_dir", b.TempDir())
 	out := testenv.MustGet[io.ReadCloser](b)(cmd.StdoutPipe())
 	testenv.Must(b, cmd.Start())
 	b.Cleanup(func() { _ = cmd.Wait() }) // the end of the context has killed it
-	return strings.TrimSpace(testenv.MustGet[string](b)(bufio.NewReader(out).ReadString('\n')))
+	return strings.TrimSpace(testenv.MustGet[string](b)(bufio.NewReader(out).ReadString('\n'))), cmd.Process.Pid
 }
 
 // storeLines measures one publisher, from its start to its exit.
