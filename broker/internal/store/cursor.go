@@ -79,7 +79,7 @@ func (c *Cursor) list(f Filter, limit int) (ok bool) {
 		if info.last < c.from {
 			continue
 		}
-		older := st.olderSeqs[info.name]
+		older := st.olderSeqs.Get(info.name)
 		knowsAll := info.count == uint64(len(older))+1 && !st.subjects.isLastUnknown(info.name)
 		low, _ := slices.BinarySearch(older, c.from)
 		high, _ := slices.BinarySearch(older, c.end)

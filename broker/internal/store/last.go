@@ -16,7 +16,7 @@ func (st *Stream) lastOf(info *subjectInfo) uint64 {
 }
 
 // KnowsAllLast reports whether the last message of every subject is known without a search.
-func (st *Stream) KnowsAllLast() bool { return len(st.subjects.lastUnknown) == 0 }
+func (st *Stream) KnowsAllLast() bool { return st.subjects.lastUnknown.Len() == 0 }
 
 // PrepareLastOf does a part of the work of LastOf and LastSeqOf. It returns true if these then need no search.
 func (st *Stream) PrepareLastOf(subject []byte, budget Budget) (ready bool) {
@@ -38,7 +38,7 @@ func (st *Stream) searchLast(info *subjectInfo, budget Budget) (found bool) {
 		last, found = st.searchBack(Filter{info.name}, info.last, budget)
 	}
 	if info.last = last; found {
-		delete(st.subjects.lastUnknown, info.name)
+		st.subjects.lastUnknown.Delete(info.name)
 	}
 	return found
 }

@@ -86,7 +86,7 @@ func (st *Stream) setConfig(limits Limits, config []byte) {
 	case limits.PerSubject <= 1:
 		st.olderSeqs = nil
 	case st.olderSeqs == nil:
-		st.olderSeqs = make(map[string][]uint64)
+		st.olderSeqs = new(seqsBySubject)
 		// During a replay, a subject can exceed the limit of 1. Removals at the stream's start are recorded only at the end
 		// of a frame.
 		hasOnePerSubject := oldLimit == 1 && st.messages == uint64(st.subjects.count)
@@ -99,7 +99,7 @@ func (st *Stream) setConfig(limits Limits, config []byte) {
 // surplus returns the sequences of the messages to remove after Limits.PerSubject was lowered.
 // These are the oldest messages of each subject that has too many. If olderSeqs is nil, the
 // limit must be 1.
-func (st *Stream) surplus(olderSeqs map[string][]uint64) (list []uint64) {
+func (st *Stream) surplus(olderSeqs *seqsBySubject) (list []uint64) {
 	if st.messages == uint64(st.subjects.count) { // each subject has one message
 		return nil
 	}
@@ -113,7 +113,7 @@ func (st *Stream) surplus(olderSeqs map[string][]uint64) (list []uint64) {
 	}
 	for info := range st.untrimmedSubjects() {
 		if excess := int64(info.count - st.limits.PerSubject); excess > 0 {
-			older := olderSeqs[info.name]
+			older := olderSeqs.Get(info.name)
 			list = append(list, older[:min(int(excess), len(older))]...) // the count may include damaged messages
 		}
 	}
@@ -138,7 +138,7 @@ func (st *Stream) untrimmedSubjects() iter.Seq[*subjectInfo] {
 // rebuildCounts reads all messages to build the counts and the index of subjects again.
 func (st *Stream) rebuildCounts() {
 	if st.olderSeqs != nil {
-		st.olderSeqs = make(map[string][]uint64)
+		st.olderSeqs = new(seqsBySubject)
 	}
 	st.subjects.clear()
 	st.counted, st.extents, st.trimmer = nil, nil, nil

@@ -120,7 +120,7 @@ func (st *Stream) narrow(seq uint64, f Filter) (start uint64, wanted subjectHash
 func (st *Stream) skipTo(info *subjectInfo, seq uint64, budget Budget) uint64 {
 	switch {
 	case st.olderSeqs != nil:
-		older := st.olderSeqs[info.name]
+		older := st.olderSeqs.Get(info.name)
 		if i, _ := slices.BinarySearch(older, seq); i < len(older) {
 			return older[i]
 		}

@@ -3,6 +3,8 @@ package store
 import (
 	"maps"
 	"slices"
+
+	"vigil/broker/internal/shrink"
 )
 
 // Encoding a million subjects takes too long for one step. So a checkpoint takes a snapshot that
@@ -128,8 +130,8 @@ type blockSnapshot struct {
 
 // sharedIndex has the fields of a stream that all blocks of its snapshot need.
 type sharedIndex struct {
-	olderSeqs   map[string][]uint64
-	lastUnknown map[string]struct{}
+	olderSeqs   *seqsBySubject
+	lastUnknown *shrink.Map[string, struct{}]
 	sharedSeqs  map[string]struct{}
 	meter       *Meter
 }
@@ -159,7 +161,7 @@ func (st *Stream) snapshotSubjects() []*blockSnapshot {
 // unshare returns a subject's list in olderSeqs, or a copy if a checkpoint may still read the list. The
 // caller may overwrite elements of the result, and must store it in olderSeqs.
 func (st *Stream) unshare(name string) []uint64 {
-	older := st.olderSeqs[name]
+	older := st.olderSeqs.Get(name)
 	if _, shared := st.sharedSeqs[name]; !shared || !st.store.checkpointing.Load() {
 		return older
 	}
@@ -201,12 +203,12 @@ func (b *blockSnapshot) encode() {
 
 // copyIfUnknown fills unknown. It reports whether there are such subjects.
 func (b *blockSnapshot) copyIfUnknown() bool {
-	if len(b.shared.lastUnknown) == 0 || b.shared.olderSeqs != nil { // olderSeqs has the previous message of each subject
+	if b.shared.lastUnknown.Len() == 0 || b.shared.olderSeqs != nil { // olderSeqs has the previous message of each subject
 		return false
 	}
 	b.infos = slices.Clone(b.infos)
 	for i := range b.infos {
-		if _, unknown := b.shared.lastUnknown[b.infos[i].name]; unknown {
+		if _, unknown := b.shared.lastUnknown.Lookup(b.infos[i].name); unknown {
 			b.unknown = append(b.unknown, &b.infos[i])
 		}
 	}
@@ -224,7 +226,7 @@ func (b *blockSnapshot) encodeSubjects(x *sharedIndex) (seqs int) {
 		b.subjects.string(info.name)
 		b.subjects.uvarint(info.last)
 		b.subjects.uvarint(info.count)
-		if older := x.olderSeqs[info.name]; len(older) > maxShortList {
+		if older := x.olderSeqs.Get(info.name); len(older) > maxShortList {
 			b.longLists = append(b.longLists, longList{len(b.subjects.b), older, info.last})
 			x.sharedSeqs[info.name] = struct{}{}
 		} else {

@@ -137,10 +137,7 @@ func TestSnapshotOfLongLists(t *testing.T) {
 		}
 		st.Append(1, []byte("s.1.short"), nil, nil)
 		st.Append(1, []byte("s.1.short"), nil, nil)
-		want := make(map[string][]uint64)
-		for name, older := range st.olderSeqs {
-			want[name] = slices.Clone(older)
-		}
+		want := copyOlderSeqs(st)
 		st.store.checkpointing.Store(true)
 		snapshot := st.snapshot(0)
 		st.Delete(deleted)
@@ -152,7 +149,7 @@ func TestSnapshotOfLongLists(t *testing.T) {
 			t.Errorf("the stream has encoded %d bytes", n)
 		}
 		saved := st.store.newStream(st.id)
-		if err := saved.decode(contentOf(snapshot)); err != nil || !maps.EqualFunc(saved.olderSeqs, want, slices.Equal) {
+		if err := saved.decode(contentOf(snapshot)); err != nil || !maps.EqualFunc(copyOlderSeqs(saved), want, slices.Equal) {
 			t.Errorf("after the deletion of %d, the snapshot has other sequences; error: %v", deleted, err)
 		}
 	}
@@ -186,4 +183,12 @@ func TestLargeChunkInSteps(t *testing.T) {
 	if n := st.DropSome(small+1, st.budget(Millisecond)); n != small {
 		t.Errorf("one step has removed %d of %d messages", n, small)
 	}
+}
+
+func copyOlderSeqs(st *Stream) map[string][]uint64 {
+	lists := make(map[string][]uint64)
+	for info := range st.subjects.all() {
+		lists[info.name] = slices.Clone(st.olderSeqs.Get(info.name))
+	}
+	return lists
 }

@@ -120,3 +120,18 @@ func TestThinnedIndexMergesItsBlocks(t *testing.T) {
 		}
 	}
 }
+
+func TestShortenedHistoryFreesItsList(t *testing.T) {
+	const messages = 2000
+	s := mustOpen(t, Config{FS: newDisk(rand.New(rand.NewPCG(1, 2)))})
+	st := s.Create("B", Limits{PerSubject: messages}, nil)
+	for range messages {
+		st.Append(1, []byte("key"), nil, nil)
+	}
+	for seq := uint64(2); seq < messages; seq++ {
+		st.Delete(seq)
+	}
+	if older := st.olderSeqs.Get("key"); !slices.Equal(older, []uint64{1}) || cap(older) > maxShortList {
+		t.Errorf("the list %v has space for %d sequences", older, cap(older))
+	}
+}

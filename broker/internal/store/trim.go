@@ -1,6 +1,10 @@
 package store
 
-import "slices"
+import (
+	"slices"
+
+	"vigil/broker/internal/shrink"
+)
 
 // Trimmer returns a function that does a part of the work of [Stream.Configure] for new limits: it removes messages that
 // exceed them, until a budget is spent. The function returns true when it is done. Messages that are stored meanwhile are
@@ -8,7 +12,7 @@ import "slices"
 func (st *Stream) Trimmer(l Limits) func(Budget) (done bool) {
 	t := &trimmer{stream: st, limits: l, next: st.first, end: st.last + 1}
 	if t.lowers = st.lowersPerSubject(&l); t.lowers && st.limits.PerSubject == 0 {
-		t.olderSeqs = make(map[string][]uint64)
+		t.olderSeqs = new(seqsBySubject)
 		st.trimmer = t
 	}
 	return func(budget Budget) bool { return t.trimSubjects(budget) && t.trimStart(budget) }
@@ -29,7 +33,7 @@ type trimmer struct {
 	next, end uint64
 	// olderSeqs is like Stream.olderSeqs, but has only the sequences below next. It is valid while
 	// this is the stream's trimmer.
-	olderSeqs map[string][]uint64
+	olderSeqs *seqsBySubject
 }
 
 // trimSubjects removes the oldest messages of subjects that have too many. It reports whether it is
@@ -61,8 +65,8 @@ func (t *trimmer) trimSubjects(budget Budget) bool {
 			oldest := uint64(0)
 			if info.count > t.limits.PerSubject {
 				// An earlier message can remain: it was within the limit until others were stored.
-				if oldest = m.Seq; len(older[info.name]) > 0 {
-					oldest = older[info.name][0]
+				if oldest = m.Seq; len(older.Get(info.name)) > 0 {
+					oldest = older.Get(info.name)[0]
 				}
 				st.Delete(oldest)
 			}
@@ -89,40 +93,41 @@ func (t *trimmer) trimStart(budget Budget) bool {
 // collect adds a message to olderSeqs, unless it is the last one of its subject. So a subject's last
 // message is never unknown if its sequence is below next.
 func (t *trimmer) collect(info *subjectInfo, seq uint64) {
-	if older := t.olderSeqs[info.name]; seq == info.last || uint64(len(older)) == info.count-1 {
+	if older := t.olderSeqs.Get(info.name); seq == info.last || uint64(len(older)) == info.count-1 {
 		t.stream.subjects.setLast(info, seq)
 	} else {
-		t.olderSeqs[info.name] = append(older, seq)
+		t.olderSeqs.Set(info.name, append(older, seq))
 	}
 }
 
 // beforeAppend must be called before a subject gets another message.
 func (t *trimmer) beforeAppend(info *subjectInfo) {
 	if info.last < t.next {
-		t.olderSeqs[info.name] = append(t.olderSeqs[info.name], info.last)
+		t.olderSeqs.Set(info.name, append(t.olderSeqs.Get(info.name), info.last))
 	}
 }
 
 // beforeRemove must be called before a message is subtracted from the count of its subject. If a
 // message in olderSeqs becomes the last one, beforeRemove returns its sequence.
 func (t *trimmer) beforeRemove(info *subjectInfo, seq uint64) (last uint64) {
-	older := t.olderSeqs[info.name]
+	older := t.olderSeqs.Get(info.name)
 	switch i, found := slices.BinarySearch(older, seq); {
 	case found && i == 0:
-		older = older[1:]
+		older = shrink.DropFirst(older, 1)
 	case found:
 		older = slices.Delete(older, i, i+1)
 	case len(older) > 0 && uint64(len(older)) == info.count-1: // seq is the last one, and the previous message takes its place
 		last, older = older[len(older)-1], older[:len(older)-1]
 	}
-	if t.olderSeqs[info.name] = older; len(older) == 0 {
-		delete(t.olderSeqs, info.name)
+	t.olderSeqs.Set(info.name, older)
+	if len(older) == 0 {
+		t.olderSeqs.Delete(info.name)
 	}
 	return last
 }
 
 // finish completes olderSeqs and returns it.
-func (t *trimmer) finish() map[string][]uint64 {
+func (t *trimmer) finish() *seqsBySubject {
 	st := t.stream
 	for loc := range st.messagesFrom(t.next) {
 		m := loc.message()

@@ -44,7 +44,7 @@ func TestTrimWhileChanging(t *testing.T) {
 		st.Configure(limits, nil)
 		have := make(map[string][]uint64)
 		for info := range st.subjects.all() {
-			have[info.name] = append(slices.Clone(st.olderSeqs[info.name]), st.lastOf(info))
+			have[info.name] = append(slices.Clone(st.olderSeqs.Get(info.name)), st.lastOf(info))
 			if int(info.count) != len(have[info.name]) || info.count > limits.PerSubject {
 				t.Errorf("seed %d: %s has %d messages, and the sequences %v", seed, info.name, info.count, have[info.name])
 			}

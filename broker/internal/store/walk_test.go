@@ -139,9 +139,9 @@ func TestCheckpointFindsLastMessages(t *testing.T) {
 				c.change()
 			}
 			_, want := c.selected(nil)
-			unknown := len(c.Stream.subjects.lastUnknown)
+			unknown := c.Stream.subjects.lastUnknown.Len()
 			snapshot := c.snapshot(0)
-			if len(c.Stream.subjects.lastUnknown) != unknown {
+			if c.Stream.subjects.lastUnknown.Len() != unknown {
 				t.Fatal("the stream has searched")
 			}
 			for range 20 {
@@ -180,7 +180,7 @@ func TestTrimmerWithUnknownLastMessages(t *testing.T) {
 		c.Configure(limits, nil)
 		for info := range c.Stream.subjects.all() {
 			want, _ := c.selected(Filter{info.name})
-			if have := append(slices.Clone(c.olderSeqs[info.name]), c.lastOf(info)); !slices.Equal(have, want) || len(want) > int(limits.PerSubject) {
+			if have := append(slices.Clone(c.olderSeqs.Get(info.name)), c.lastOf(info)); !slices.Equal(have, want) || len(want) > int(limits.PerSubject) {
 				t.Fatalf("seed %d: %s has %v, want %v", seed, info.name, have, want)
 			}
 		}
