@@ -98,6 +98,8 @@ func (s *stream) checkConsumerLimits(limits api.ConsumerLimits) *api.Error {
 	return nil
 }
 
+var errNoStreamNumbers = api.Errorf(500, api.ErrStorage.ErrCode, "the store has used all its stream numbers: move the streams to a new store")
+
 func (e *engine) streamCreate(r *api.Request) (any, *api.Error) {
 	request, err := r.ParseStream()
 	switch {
@@ -125,6 +127,9 @@ func (e *engine) streamCreate(r *api.Request) (any, *api.Error) {
 	}
 	if err := e.checkNewStream(&config); err != nil {
 		return nil, err
+	}
+	if !e.storeFor(&config).CanCreate() {
+		return nil, errNoStreamNumbers
 	}
 	created := e.clock.Date()
 	stored := e.storeFor(&config).Create(e.account.storedName(config.Name), config.StoreLimits(), storedConfig[api.StreamConfig]{config, created}.encode())

@@ -74,6 +74,8 @@ func (s *stream) checkAccepts(msg *newMessage) *api.Error {
 		return api.ErrSealed
 	case s.stored.NextSeq() > maxSeq:
 		return api.Errorf(503, 10077, "maximum sequence exceeded")
+	case !s.stored.CanAppend():
+		return api.Errorf(503, 10077, "%v", store.ErrNoFileNumbers)
 	case len(msg.subject) > api.MaxSubject:
 		return api.Errorf(400, api.ErrBadRequest.ErrCode, "subject is too long, maximum allowed is %d", api.MaxSubject)
 	// A restored schedule can have any target, and a transform can have an empty result. A publisher's subject

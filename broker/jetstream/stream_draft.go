@@ -69,6 +69,8 @@ func (e *engine) newDraft(config api.StreamConfig) (*draft, error) {
 		return nil, api.ErrUnavailable
 	case e.streams[config.Name] != nil || e.isBeingRestored(config.Name): // since the request
 		return nil, errRestoreExists
+	case !target.CanCreate():
+		return nil, errNoStreamNumbers
 	}
 	created := e.clock.Date()
 	saved := storedStream{storedConfig: storedConfig[api.StreamConfig]{config, created}, Restoring: true}

@@ -183,6 +183,9 @@ func (d *disk) Remove(name string) error {
 	if d.names[name] == nil && !d.dirs[name] {
 		return fs.ErrNotExist
 	}
+	if f := d.names[name]; f != nil && d.freeSpace >= 0 {
+		d.freeSpace += len(f.data)
+	}
 	delete(d.names, name)
 	delete(d.dirs, name)
 	return nil

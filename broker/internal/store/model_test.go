@@ -144,6 +144,29 @@ func (st *modelStream) differs(real *Stream) string {
 	return ""
 }
 
+// exceedsBound describes a stream whose files are too large or too many for its messages, or returns "". The bound holds
+// whenever no compaction is due.
+func (m model) exceedsBound(s *Store) string {
+	if s.hasCompactionWork() || s.compactionFailed || s.awaitedSpace > 0 {
+		return ""
+	}
+	smallest := s.cfg.minSegmentSize()
+	for name, want := range m {
+		var live, used int64
+		for _, message := range want.messages {
+			live += int64(entryHead + len(message.subject) + len(message.header) + len(message.payload))
+		}
+		segments := s.Streams()[name].segments
+		for _, seg := range segments {
+			used += int64(seg.size)
+		}
+		if used > 3*live+3*smallest || int64(len(segments)) > 4*live/smallest+2 {
+			return fmt.Sprintf("stream %s has %d bytes of messages in %d files with %d bytes", name, live, len(segments), used)
+		}
+	}
+	return ""
+}
+
 func plain(m Message) modelMessage {
 	return modelMessage{m.Seq, m.Time, string(m.Subject), string(m.Header), string(m.Payload)}
 }

@@ -14,14 +14,23 @@ import (
 
 const (
 	maxFileSize = math.MaxUint32
-	// lastFileForCompactions leaves numbers for Open and for repairs.
+	// lastFileForMessages leaves numbers for compactions, and lastFileForCompactions for Open and for repairs.
+	lastFileForMessages    = math.MaxUint32 - 1<<23
 	lastFileForCompactions = math.MaxUint32 - 1<<22
 )
 
 var (
 	errFileTooLarge  = errors.New("the copy would be larger than 4 GiB")
-	errNoFileNumbers = errors.New("the stream has used all its file numbers: back it up, delete it and restore it")
+	errFrameTooLarge = errors.New("a commit would be larger than 4 GiB")
+	// ErrNoFileNumbers is the reason if [Stream.CanAppend] is false.
+	ErrNoFileNumbers = errors.New("the stream has used all its file numbers: back it up, delete it and restore it")
 )
+
+// CanAppend reports whether the stream has file numbers for more messages. Otherwise the caller must refuse them.
+func (st *Stream) CanAppend() bool { return st.nextFile <= lastFileForMessages }
+
+// CanCreate reports whether the store has a number for another stream. Otherwise the caller must not create one.
+func (s *Store) CanCreate() bool { return s.lastID < math.MaxUint32 }
 
 // hasSpaceFor reports whether the offset after another entry of size bytes is valid.
 func (seg *segment) hasSpaceFor(size uint32) bool { return size <= maxFileSize-seg.size }

@@ -72,6 +72,9 @@ func cutPower(t *testing.T, seed uint64, mount func(*disk) vfs.FS) {
 			}
 			if err == nil {
 				committed = p.model.clone()
+				if text := committed.exceedsBound(s); text != "" {
+					t.Error(text)
+				}
 				if r.IntN(3) == 0 {
 					background.run()
 				}
