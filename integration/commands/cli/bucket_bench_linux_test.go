@@ -21,7 +21,7 @@ import (
 // BenchmarkBuckets compares the CPU time of the broker's process with that of nats-server, for buckets on disk with values
 // of 100 bytes. The goal is a ratio of at most 1.
 //
-//	go test -tags slow -run '^$' -bench Buckets -benchtime 3x ./integration/commands/cli
+//	go test -tags slow -run '^$' -bench Buckets -benchtime 1x ./integration/commands/cli
 func BenchmarkBuckets(b *testing.B) {
 	for _, keys := range []int{100, 100_000, 500_000, 1_000_000} {
 		b.Run(fmt.Sprint(keys, "-keys"), func(b *testing.B) {
@@ -48,7 +48,7 @@ func BenchmarkBuckets(b *testing.B) {
 	}
 }
 
-const watchedKeys, requestsPerRound, requestsPerBurst = 375, 20_000, 250
+const watchedKeys, requestsPerRound, requestsPerBurst = 375, 60_000, 250
 
 // bucketLoad runs one round, and returns the number of its operations.
 type bucketLoad func(*benchBucket, *testing.B) int
