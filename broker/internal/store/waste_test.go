@@ -219,6 +219,21 @@ func TestQuietStreamFreesItsFiles(t *testing.T) {
 	}
 }
 
+// The journal refers to a file that is larger than the rule allows. Open must not write an index between its messages.
+func TestReplayKeepsOversizedFileWithLargeMessages(t *testing.T) {
+	d := newDisk(rand.New(rand.NewPCG(1, 23)))
+	s := mustOpen(t, Config{FS: d, JournalSize: 12_000, ChunkSize: 1000})
+	old := s.Create("A", Limits{}, nil)
+	for _, size := range []int{2000, 10, 2000} {
+		old.Append(0, []byte("a"), nil, make([]byte, size))
+	}
+	mustCommit(t, s)
+
+	s = mustOpen(t, tideConfig(t, d.restart()))
+	settle(t, s)
+	checkReadable(t, s.Streams()["A"], old.State())
+}
+
 // oversizedStream returns a stream of a closed store. Its only segment is far too large for tideConfig.
 func oversizedStream(t *testing.T, d *disk) *Stream {
 	s := mustOpen(t, Config{FS: d, JournalSize: 12_000})
