@@ -130,8 +130,8 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		}
 	}
 	switch rollup := h.get(headerRollup); {
-	case expects && h.has(expectedLastMsgID) && string(h.get(expectedLastMsgID)) != s.lastMsgID:
-		err = api.Errorf(400, 10070, "wrong last msg ID: %s", s.lastMsgID)
+	case expects && h.has(expectedLastMsgID) && string(h.get(expectedLastMsgID)) != s.findLastMsgID():
+		err = api.Errorf(400, 10070, "wrong last msg ID: %s", s.findLastMsgID())
 	case len(rollup) > 0 && !s.config.AllowRollup && !msg.copied:
 		err = api.Errorf(500, 10111, "rollup not permitted")
 	case len(rollup) > 0 && h.rollup() == "":
@@ -225,4 +225,14 @@ func (s *stream) checkLimits(msg *newMessage) *api.Error {
 		}
 	}
 	return nil
+}
+
+// findLastMsgID returns the ID of the last message, or "". After a restart, only the message has an ID that is older than
+// the duplicate window.
+func (s *stream) findLastMsgID() string {
+	if s.lastMsgID != "" {
+		return s.lastMsgID
+	}
+	m, _ := s.stored.Get(s.stored.State().Last)
+	return string(headers(m.Header).get(headerMsgID))
 }

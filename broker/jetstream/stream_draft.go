@@ -253,10 +253,7 @@ func (d *draft) publish() *stream {
 	d.memory.release()
 	s.saveConfig(s.config.StoreLimits())
 	e.serveStream(s)
-	if m, ok := s.stored.Get(s.stored.State().Last); ok { // its ID may be older than the duplicate window
-		id, _ := wire.FindHeader(m.Header, headerMsgID)
-		s.lastMsgID = string(id)
-	}
+	s.lastMsgID = s.findLastMsgID() // before the message can be removed
 	for _, c := range d.consumers {
 		c.MarkActive()
 		c.wake()

@@ -25,3 +25,14 @@ func TestQuietStreamFreesExpiredIDs(t *testing.T) {
 		t.Errorf("expired IDs keep %d bytes", memory)
 	}
 }
+
+func TestLastIDOutlastsItsWindowAndARestart(t *testing.T) {
+	r := openFeatureTest(t, t.TempDir())
+	r.api("STREAM.CREATE.F", `{"name":"F","subjects":["f.>"]}`)
+	r.put("f.a", "1", "Nats-Msg-Id: first")
+	r.advance(time.Hour)
+	r.restart(0)
+	r.expectParts("another ID", r.put("f.a", "2", "Nats-Expected-Last-Msg-Id: other"), "wrong last msg ID: first")
+	r.expectParts("the last ID", r.put("f.a", "2", "Nats-Expected-Last-Msg-Id: first"), `"seq":2`)
+	r.expectParts("an earlier ID", r.put("f.a", "3", "Nats-Expected-Last-Msg-Id: first"), "wrong last msg ID")
+}
