@@ -88,6 +88,9 @@ func (r *report) begin(s *session) {
 	r.StreamReport = &service.StreamReport{Total: len(s.conns), Limits: service.StreamLimits(cfg.Limits), Config: service.StreamsConfig{
 		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Strict: true, Domain: cfg.Domain}}
 	r.API.Level = service.APILevel
+	if problem := s.service.failure().Problem; problem != "" {
+		r.Problems = []string{problem}
+	}
 	r.addDiskSpace(s)
 	r.addReachedLimits(s)
 	engines := make([]*engine, len(s.conns))
@@ -142,7 +145,7 @@ func (r *report) addDiskSpace(s *session) {
 		r.DiskFree = -1
 	case guard.full() || guard.usesReserve():
 		r.DiskFree = 0
-		r.Refusals = append(r.Refusals, "streams refuse messages because the disk is full")
+		r.Problems = append(r.Problems, "streams refuse messages because the disk is full")
 	default:
 		r.DiskFree = guard.usable
 	}
@@ -159,13 +162,13 @@ func (r *report) addReachedLimits(s *session) {
 	isReached := func(used, limit int64) bool { return limit > 0 && used >= limit } // 0 turns a storage off on purpose
 	if isReached(used.disk, limit.disk) {
 		r.DiskFree = 0
-		r.Refusals = append(r.Refusals, "streams on disk refuse messages at max_file_store")
+		r.Problems = append(r.Problems, "streams on disk refuse messages at max_file_store")
 	}
 	if isReached(used.memory, limit.memory) {
-		r.Refusals = append(r.Refusals, "streams in memory refuse messages at max_memory_store")
+		r.Problems = append(r.Problems, "streams in memory refuse messages at max_memory_store")
 	}
 	if isReached(used.index, limit.index) {
-		r.Refusals = append(r.Refusals, "streams refuse new subjects and message IDs at memory_budget")
+		r.Problems = append(r.Problems, "streams refuse new subjects and message IDs at memory_budget")
 	}
 }
 

@@ -49,8 +49,9 @@ func TestMonitoringAtALimit(t *testing.T) {
 		t.Run(c.limit, func(t *testing.T) {
 			t.Parallel()
 			c.streams.Dir = t.TempDir()
+			streams := New(c.streams).(*streamService)
 			b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, MemoryBudget: c.budget,
-				Participants: []broker.Participant{New(c.streams)}})
+				Participants: []broker.Participant{streams}})
 			testenv.Must(t, err)
 			defer stop(t, b)
 			addr := b.MonitorAddr().String()
@@ -69,6 +70,10 @@ func TestMonitoringAtALimit(t *testing.T) {
 			if isZero := strings.Contains(askMonitor(t, addr, "/metrics"), noDiskSpace); isZero != (c.storage == jetstream.FileStorage) {
 				t.Errorf("the free disk space is 0: %v", isZero)
 			}
+
+			streams.leftOut.Store(true) // the limit must not hide a failure
+			awaitSummary(t, addr, "critical", "1 client: a stored stream is not served: see the log, "+c.want+" at "+c.limit)
+			streams.leftOut.Store(false)
 
 			testenv.Must(t, stream.Purge(t.Context()))
 			awaitSummary(t, addr, "ok", "1 client, no problem found")
