@@ -22,6 +22,7 @@ type cache struct {
 	lastLocation location
 
 	entries entryReader // reads single entries of the chunks that are not cached
+	files   openFiles
 }
 
 // chunkID identifies a chunk: the one with the index k in a segment.

@@ -1,10 +1,6 @@
 package store
 
-import (
-	"slices"
-
-	"vigil/broker/internal/store/vfs"
-)
+import "slices"
 
 // A read of one message needs only a small part of its chunk, and one checksum instead of hundreds. At the first such
 // read, the store divides the chunk into sections with equal numbers of entries. Later reads need only one section.
@@ -83,7 +79,7 @@ func (st *Stream) readEntry(place chunkPlace, head indexEntry, count uint32, seq
 	}
 	c, size := &r.unverified, int(part.end-part.offset)
 	c.data = slices.Grow(c.data[:0], size)[:size]
-	err := st.store.readKeepingOpen(st.file(place.file), c.data, int64(place.offset)+int64(part.offset))
+	err := st.store.cache.files.readAt(st, place.file, c.data, int64(place.offset)+int64(part.offset))
 	c.starts = appendStarts(c.starts[:0], c.data)
 	if err != nil || len(c.starts) != int(part.count) { // a damaged length can skip entries, which changes the numbers
 		return nil
@@ -124,18 +120,4 @@ func (r *entryReader) divide(place chunkPlace, c *chunk) {
 		s[j].seq, s[j].offset = uint32(c.seq(i)-c.first), c.starts[i]
 	}
 	r.sections[place] = s
-}
-
-// readKeepingOpen reads from a file, which becomes lastFile. Opening a file costs more than reading an entry.
-func (s *Store) readKeepingOpen(name string, p []byte, offset int64) error {
-	if s.lastFile.name != name {
-		s.closeLastFile()
-		f, err := vfs.WithoutWaiting(s.cfg.FS).Open(name, false)
-		if err != nil {
-			return err
-		}
-		s.lastFile = cachedFile{name, f}
-	}
-	_, err := s.lastFile.file.ReadAt(p, offset)
-	return err
 }

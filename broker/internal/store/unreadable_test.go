@@ -64,6 +64,7 @@ func (b *blockedStore) restart() {
 // block puts a directory in the place of each file, or a file in the place of a directory. Permissions would not stop root.
 func (b *blockedStore) block(names ...string) (unblock func()) {
 	b.closeLastFile()
+	b.cache.files.close()
 	clear(b.cache.chunks)
 	away := b.t.TempDir()
 	for _, name := range names {
