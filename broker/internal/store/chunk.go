@@ -21,10 +21,11 @@ type chunk struct {
 	// another chunk may reuse it, see cache.spare.
 	unread bool
 	// The following fields are for a damaged chunk. lost is the number of entries that cannot be
-	// read. The store assumes that they were all before the entry with the index gap. consecutive
-	// is set if the undamaged chunk had an entry for each sequence: the place of each lost entry is
-	// then known.
-	gap, lost   int
+	// read. gaps has the index of the entry after each damaged part. The store assumes that each
+	// part had one entry, and the last part all the others. consecutive is set if the undamaged
+	// chunk had an entry for each sequence: the place of each lost entry is then known.
+	lost        int
+	gaps        []int
 	consecutive bool
 	// allStarts also has the offsets of the lost entries, which gives their places. It is nil if a length is damaged.
 	allStarts []uint32
@@ -64,8 +65,11 @@ func (c *chunk) entryNumber(i int) uint32 {
 		return c.firstNumber + uint32(c.seq(i)-c.first)
 	case c.allStarts != nil:
 		i, _ = slices.BinarySearch(c.allStarts, c.starts[i])
-	case i >= c.gap:
+	case len(c.gaps) == 0 || i >= c.gaps[len(c.gaps)-1]:
 		i += c.lost
+	default:
+		gapsBefore, _ := slices.BinarySearch(c.gaps, i+1)
+		i += gapsBefore
 	}
 	return c.firstNumber + uint32(i)
 }
@@ -83,7 +87,7 @@ func (key checksum) parseChunk(data []byte, count int, first, end uint64) *chunk
 				continue
 			}
 		}
-		c.gap = len(c.starts)
+		c.gaps = append(c.gaps, len(c.starts))
 		offset = key.search(data, offset+1, next, end, &budget)
 	}
 	c.lost = count - len(c.starts)

@@ -44,6 +44,7 @@ func TestSingleEntriesOfADamagedChunk(t *testing.T) {
 		"sequence":       {[]uint64{4}, func(e []byte) { copy(e[8:16], e[size+8:]) }},
 		"doubled length": {[]uint64{4}, func(e []byte) { binary.LittleEndian.PutUint32(e[4:], 2*size) }},
 		"zeros":          {[]uint64{4}, func(e []byte) { clear(e[:size]) }},
+		"two lengths":    {[]uint64{4, 9}, func(e []byte) { e[4]++ }},
 	} {
 		for _, stride := range []uint64{1, 2, 3, 1 << 31} {
 			d := newDisk(rand.New(rand.NewPCG(1, 1)))
