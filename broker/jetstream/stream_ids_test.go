@@ -2,8 +2,13 @@ package jetstream
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestQuietStreamFreesExpiredIDs(t *testing.T) {
@@ -35,4 +40,24 @@ func TestLastIDOutlastsItsWindowAndARestart(t *testing.T) {
 	r.expectParts("another ID", r.put("f.a", "2", "Nats-Expected-Last-Msg-Id: other"), "wrong last msg ID: first")
 	r.expectParts("the last ID", r.put("f.a", "2", "Nats-Expected-Last-Msg-Id: first"), `"seq":2`)
 	r.expectParts("an earlier ID", r.put("f.a", "3", "Nats-Expected-Last-Msg-Id: first"), "wrong last msg ID")
+}
+
+func TestQuietStreamRemovesExpiredIDsFromDisk(t *testing.T) {
+	dir := t.TempDir()
+	r := openFeatureTest(t, dir)
+	r.api("STREAM.CREATE.F", `{"name":"F","subjects":["f.>"]}`)
+	const idSize = 20_000
+	for _, letter := range []string{"a", "b", "c", "d"} {
+		r.put("f.a", "1", "Nats-Msg-Id: "+strings.Repeat(letter, idSize))
+	}
+	r.restart(0)
+	r.advance(time.Hour)
+	for r.engine.disk.Urgent() {
+		r.commit()
+	}
+	state, err := os.Stat(filepath.Join(dir, "streams", "1", "state"))
+	testenv.Must(t, err)
+	if state.Size() > idSize {
+		t.Errorf("the state has %d bytes", state.Size())
+	}
 }

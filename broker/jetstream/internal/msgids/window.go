@@ -28,6 +28,8 @@ type Window struct {
 
 	stream *store.Stream
 	stored *store.Consumer // nil if the stream is in memory, or has no IDs yet
+	// savedSize is the encodedSize of the IDs in the stream's saved state, without the bytes reported to ShrinkState.
+	savedSize int
 }
 
 // receivedID is a message ID, with the sequence of its message and the time at which it arrived.
@@ -71,13 +73,17 @@ func Load(st *store.Stream, volatile bool, now, clockOffset int64) *Window {
 	for _, id := range ids {
 		d.remember(id)
 	}
+	d.savedSize = len(state)
 	return d
 }
 
 // attach makes the store ask for the IDs from now on. It returns the stored data.
 func (d *Window) attach() (state []byte, changes [][]byte) {
 	state, changes = d.stored.Restore(d.state)
-	d.stored.SaveInSteps(d.freeze)
+	d.stored.SaveInSteps(func() store.Frozen {
+		d.savedSize = d.encodedSize()
+		return d.freeze()
+	})
 	return state, changes
 }
 
@@ -185,4 +191,14 @@ func (d *Window) Forget(before int64, meter *store.Meter) {
 		d.order.DropFirst()
 		meter.Add(ForgetWork)
 	}
+	if size := d.encodedSize(); d.savedSize-size > size/2+maxSavedWaste {
+		d.stream.ShrinkState(d.savedSize - size)
+		d.savedSize = size
+	}
 }
+
+// maxSavedWaste is the size of the expired IDs that any saved state may keep. idHead is the usual size of an ID's numbers.
+const maxSavedWaste, idHead = 64 << 10, 14
+
+// encodedSize returns the approximate bytes for all IDs in a saved state.
+func (d *Window) encodedSize() int { return d.idBytes + idHead*d.order.Len() }
