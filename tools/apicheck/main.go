@@ -35,6 +35,8 @@ var commits = []string{"0c96b1b", "d021b59", "b7852212", "147f3361", "270754f4",
 var accepted = []string{
 	// Access is the parameter of Participant.Join. Its package is internal, so programs cannot declare that method.
 	"internal Access.In: removed",
+	// Version names the nats-server whose protocol the broker has, so it follows that server's corrections.
+	`Broker.Version: value changed from "2.15.2" to "2.15.3"`,
 	// Tail is now an alias of its function type. As before, values of the two types can be assigned to each other.
 	"Heartbeat.Tail: changed from Heartbeat.Tail to func(time.Duration) float64",
 	"Heartbeat.Cantelli: changed from func(float64, time.Duration, time.Duration) Heartbeat.Tail to func(float64, time.Duration, time.Duration) func(time.Duration) float64",
