@@ -24,15 +24,14 @@ func withLogin(url string) string {
 	return strings.Replace(url, "nats://", "nats://"+user+":"+password+"@", 1)
 }
 
-// serverSettings returns the settings that all servers have. In lame duck mode, they close no client before the end of the
-// test.
+// serverSettings returns the settings that all servers have. In lame duck mode, they close about one client a second.
 func serverSettings(i int, _ *cluster.Server) string {
 	return fmt.Sprintf(`
 		server_name: server%d
 		authorization { user: %s, password: %s }
-		lame_duck_grace_period: %q
-		lame_duck_duration: %q
-		`, i, user, password, 2*testenv.Patience, 3*testenv.Patience)
+		lame_duck_grace_period: "1s"
+		lame_duck_duration: "30s"
+		`, i, user, password)
 }
 
 // startCluster starts three nats-servers, each on a host of its own. All clients begin at the first one. It has no

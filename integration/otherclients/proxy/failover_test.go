@@ -60,7 +60,7 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// The proxy moves its client away from a server in lame duck mode, before that server closes any connection.
+// When a server in lame duck mode closes a connection, all flows continue at another server.
 func TestLameDuck(t *testing.T) {
 	t.Parallel()
 	servers, p, clients := startAllFlows(t)

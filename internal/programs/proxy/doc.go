@@ -46,7 +46,7 @@
 //
 // # Other flows
 //
-// session.leaveLameDuck and session.awaitStop end a session that still works. shutdown.result reports what a stop has lost.
+// Only session.awaitStop ends a session that still works. shutdown.result reports what a stop has lost.
 // session.awaitHang detects a client that hangs. Proxy.Report has the state of all clients, for package health. Check
 // connects to each server once, for --check.
 package proxy

@@ -4,7 +4,6 @@ package proxy
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -245,82 +244,18 @@ func TestFollowsAnnouncedServers(t *testing.T) {
 
 func TestLameDuck(t *testing.T) {
 	t.Parallel()
-	slowExit := natsd.Options{LameDuckGracePeriod: time.Hour, LameDuckDuration: 2 * time.Hour}
-	t.Run("moves without losing what was published", func(t *testing.T) {
-		t.Parallel()
-		old, next := startFake(t, plainInfo, nil), natstest.Start(t)
-		p := start(t, Config{Servers: old.url})
-		client, server := old.login(t, p)
-		p.awaitClients(t, 1)
-		old.isSilent.Store(true) // a real server closes its port first
-		testenv.Must(t, server.Send(fmt.Sprintf("INFO {\"ldm\":true,\"connect_urls\":[%q]}\r\n", strings.TrimPrefix(next.URL(), "nats://"))))
-		arrived := 0
-		serverDone := inBackground(func() { arrived = countLines(server, "PUB") })
-		closed := inBackground(func() { countLines(client, "") })
-		published := 0
-		for isOpen := true; isOpen; published++ { // the last message follows the FIN
-			select {
-			case <-closed:
-				isOpen = false
-			case <-time.After(time.Millisecond):
-			}
-			testenv.Must(t, client.Send(pub("a", 10)))
-		}
-		client.Close()
-		testenv.Await(t, "the end at the server", serverDone)
-		if arrived != published {
-			t.Errorf("%d of %d messages have arrived", arrived, published)
-		}
-		login(t, p.url, "")
-	})
-	t.Run("nats-server", func(t *testing.T) {
-		t.Parallel()
-		s, other := natsserver.Start(t, slowExit), natstest.Start(t)
-		other.RefuseConnects(t)
-		p := start(t, Config{Servers: s.ClientURL() + "," + other.URL()})
-		nc := connect(t, p.url)
-		p.awaitClients(t, 1)
-		other.Heal(t)
-		inBackground(s.LameDuckShutdown)
-		if e := p.awaitReconnect(t); e.Loss.Cause != connection.CauseLameDuck || e.Server != other.URL() {
-			t.Errorf("resumed at %s after %v", e.Server, e.Loss)
-		}
-		wantEcho(t, nc)
-	})
-	t.Run("does not move to the same server", func(t *testing.T) {
-		t.Parallel()
-		var infos atomic.Int64
-		s := startFake(t, plainInfo, func(nc net.Conn) net.Conn {
-			infos.Add(1)
-			return nc
-		})
-		p := start(t, Config{Servers: s.url})
-		client, server := s.login(t, p)
-		p.awaitClients(t, 1)
-		before := infos.Load()
-		testenv.Must(t, server.Send("INFO {\"ldm\":true}\r\n"))
-		answerPings(client, server)
-		testenv.Eventually(t, "three attempts", func() bool { return infos.Load() >= before+3 || p.Clients() == 0 })
-		if p.Clients() == 0 {
-			t.Error("the client was closed")
-		}
-		if !p.hasFailed(s) {
-			t.Error("the server's INFO has made it the first choice again")
-		}
-	})
-	t.Run("stays at the only server", func(t *testing.T) {
-		t.Parallel()
-		s := natsserver.Start(t, slowExit)
-		p := start(t, Config{Servers: s.ClientURL()})
-		nc := connect(t, p.url)
-		wantEcho(t, nc)
-		inBackground(s.LameDuckShutdown)
-		p.awaitLog(t, "connection refused")
-		wantEcho(t, nc)
-		if lost := p.events.All(connection.EventLost); len(lost) > 0 {
-			t.Error(lost)
-		}
-	})
+	s := natsserver.Start(t, natsd.Options{LameDuckGracePeriod: time.Second, LameDuckDuration: 2 * time.Second})
+	other := natstest.Start(t)
+	other.RefuseConnects(t)
+	p := start(t, Config{Servers: s.ClientURL() + "," + other.URL()})
+	nc := connect(t, p.url)
+	wantEcho(t, nc)
+	other.Heal(t)
+	s.LameDuckShutdown()
+	if e := p.awaitReconnect(t); e.Loss.Cause != connection.CauseLameDuck || e.Server != other.URL() {
+		t.Errorf("resumed at %s after %v", e.Server, e.Loss)
+	}
+	wantEcho(t, nc)
 }
 
 func TestClientWithoutPingIsWatched(t *testing.T) {

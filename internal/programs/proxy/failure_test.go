@@ -13,9 +13,11 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // hasFailed reports whether a server comes last because of a failure.
@@ -115,14 +117,25 @@ func TestLoginWithoutAnAnswerIsNotReady(t *testing.T) {
 	p.awaitReady(t, http.StatusServiceUnavailable, "the client has given up")
 }
 
-func TestLameDuckThatClosesFirstKeepsItsCause(t *testing.T) {
-	t.Parallel()
-	s := startFake(t, plainInfo, nil)
-	p := start(t, Config{Servers: s.url})
-	_, server := s.login(t, p)
-	testenv.Must(t, server.Send("INFO {\"ldm\":true}\r\n"))
-	server.Close()
-	if e := p.events.Next(t, connection.EventLost); e.Loss.Cause != connection.CauseLameDuck {
-		t.Error(e)
-	}
+// A client that drains does not reconnect, so an early close would drop its queue.
+func TestOnlyTheServerEndsASessionInLameDuckMode(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		old := startFakeOn(t, n, plainInfo, nil)
+		next := startFakeOn(t, n, "INFO {\"server_id\":\"next\"}\r\n", nil)
+		p := start(t, Config{Servers: old.url + "," + next.url, network: n})
+		client, server := old.login(t, p)
+		testenv.Must(t, server.Send("INFO {\"ldm\":true}\r\n"))
+		answerPings(client, server)
+		time.Sleep(time.Second)
+		answerPings(next.login(t, p)) // a new session avoids the old server
+		time.Sleep(time.Minute)
+		if lost := p.events.All(connection.EventLost); len(lost) > 0 {
+			t.Fatal(lost)
+		}
+		server.Close()
+		if e := p.events.Next(t, connection.EventLost); e.Loss.Cause != connection.CauseLameDuck {
+			t.Error(e)
+		}
+	})
 }
