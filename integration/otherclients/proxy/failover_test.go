@@ -83,6 +83,34 @@ func TestLameDuck(t *testing.T) {
 	}
 }
 
+// While all servers are stopped, the proxy refuses its client. The client must continue to try.
+func TestRestart(t *testing.T) {
+	t.Parallel()
+	servers := startCluster(t, false)
+	p := startPartner(t, servers)
+	clients := startClients(t, servers, coreTasks...)
+	p.serve(t, clients)
+	for _, c := range clients {
+		c.awaitFlows(t, time.Time{}, coreFlows...)
+	}
+	p.stop()
+	for _, s := range servers {
+		s.Process.Kill()
+	}
+	for _, c := range clients {
+		c.await(t, "a refused reconnect", func() bool { return strings.Contains(c.sidecar.logText(), "finds no NATS server") })
+	}
+	servers.Start()
+	servers.AwaitAnnounced(login)
+	p.resume(t, servers)
+	p.serve(t, clients)
+	servedAt := time.Now()
+	for _, c := range clients {
+		c.awaitFlows(t, servedAt, coreFlows...)
+		c.checkStayed(t)
+	}
+}
+
 // Without any server, the proxy closes the client's connection, and refuses the next one after another search. The
 // client must continue to try. One deaf window covers the whole time.
 func TestNoServer(t *testing.T) {

@@ -3,10 +3,12 @@ package proxy
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"vigil/internal/client/lines"
 	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
@@ -45,6 +47,58 @@ func TestHangingServerGetsOneConnectionForEachAttempt(t *testing.T) {
 		if got := n.dials.Load(); got > want {
 			t.Errorf("%d connections, want at most %d", got, want)
 		}
+	})
+}
+
+// wantFirstLine checks the first line that a new client gets, and its wait for that line.
+func (p *running) wantFirstLine(t *testing.T, prefix string, minWait, maxWait time.Duration) {
+	t.Helper()
+	began := time.Now()
+	c := p.dial(t)
+	defer c.Close()
+	line := awaitLine(t, c, "")
+	if took := time.Since(began); !strings.HasPrefix(line, prefix) || took < minWait || took > maxWait {
+		t.Errorf("%q after %v, want %s after %v to %v", line, took, prefix, minWait, maxWait)
+	}
+}
+
+func TestClientsAreRefusedWhileAllServersStayDown(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		s := startFakeOn(t, n, plainInfo, nil)
+		p := start(t, Config{Servers: "nats://127.0.0.1:1," + s.url, network: n})
+		answerPings(s.login(t, p))
+		for outage := 1; outage <= 2; outage++ {
+			s.isDown.Store(true)
+			p.wantFirstLine(t, "-ERR", restartWait, restartWait+search.MaxWaitAtFirst)
+			for range 10 {
+				time.Sleep(time.Second)
+				p.wantFirstLine(t, "-ERR", 0, 0)
+			}
+			s.isDown.Store(false)
+			p.wantFirstLine(t, "INFO", 0, 0)
+			time.Sleep(time.Minute)
+			if got := strings.Count(p.log(), errNoServer.Error()); got != outage {
+				t.Errorf("%d lines in the log after %d outages", got, outage)
+			}
+		}
+	})
+}
+
+func TestClientsWaitBeforeTheFirstLogin(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		s.isDown.Store(true)
+		p.wantFirstLine(t, "-ERR", lines.MaxSearch, lines.MaxSearch)
+	})
+}
+
+func TestSilenceDoesNotCountAsDown(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		answerPings(s.login(t, p))
+		s.isSilent.Store(true)
+		p.wantFirstLine(t, "-ERR", lines.MaxSearch, lines.MaxSearch)
+		s.isDown.Store(true)
+		p.wantFirstLine(t, "-ERR", restartWait, restartWait+search.MaxWaitAtFirst)
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/search"
+	"vigil/internal/moment"
 )
 
 // An address that has failed comes last for firstPenalty. That time doubles with each further failure, until the server
@@ -18,11 +19,12 @@ const firstPenalty, maxPenalty = 10 * time.Second, 10 * time.Minute
 
 // failure has the failures of one address. The zero value has none.
 type failure struct {
-	at      time.Time // of the latest
-	since   time.Time // of the first one that neither an INFO nor the end of a penalty has followed; else zero
-	penalty time.Duration
-	inLogin bool // one of them came after the INFO, so another INFO proves nothing
-	wasFull bool // at one of them
+	at        time.Time // of the latest
+	since     time.Time // of the first one that neither an INFO nor the end of a penalty has followed; else zero
+	downSince time.Time // like since, but for an unbroken series of refused connections
+	penalty   time.Duration
+	inLogin   bool // one of them came after the INFO, so another INFO proves nothing
+	wasFull   bool // at one of them
 }
 
 // add returns f with another failure. Those within the penalty count as one, because many clients fail together.
@@ -33,8 +35,23 @@ func (f failure) add(now time.Time) failure {
 	if f.latest(now).IsZero() {
 		f.penalty = min(max(2*f.penalty, firstPenalty), maxPenalty)
 	}
-	f.at = now
+	f.at, f.downSince = now, time.Time{}
 	return f
+}
+
+// addDown is add for a refused connection.
+func (f failure) addDown(now time.Time) failure {
+	next := f.add(now)
+	next.downSince = moment.Max(next.since, moment.First(f.downSince, now))
+	return next
+}
+
+// restartWait is how long clients wait for an address that refuses connections. A quick restart then costs them no
+// reconnect wait.
+const restartWait = 2 * time.Second
+
+func (f failure) staysDown() bool {
+	return !f.downSince.IsZero() && f.at.Sub(f.downSince) >= restartWait
 }
 
 // latest returns the time of the latest failure, or the zero time if its penalty is over.

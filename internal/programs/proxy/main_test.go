@@ -246,6 +246,7 @@ type fakeServer struct {
 	conns chan net.Conn // on which data has arrived, so without the proxy's checks
 
 	isSilent atomic.Bool // new connections get no INFO
+	isDown   atomic.Bool // new connections are closed at once
 }
 
 // startFake starts a fakeServer. prepare may be nil. It gets each connection after the INFO, and may begin TLS.
@@ -259,6 +260,10 @@ func startFakeOn(t *testing.T, n network, info string, prepare func(net.Conn) ne
 	var tasks sync.WaitGroup
 	serve := func(nc net.Conn) {
 		context.AfterFunc(t.Context(), func() { nc.Close() })
+		if s.isDown.Load() {
+			nc.Close()
+			return
+		}
 		if s.isSilent.Load() {
 			return
 		}

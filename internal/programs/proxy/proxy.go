@@ -129,7 +129,7 @@ func (p *Proxy) checkServers() {
 		p.status.forgetAbsent(time.Now())
 		if !p.status.hasWorkingServer() {
 			search, endSearch := context.WithTimeout(p.shutdown.begun, lines.MaxSearch)
-			found := p.dialer.find(search)
+			found := p.dialer.find(search, false)
 			endSearch()
 			if found == nil {
 				p.status.noServerAnswers()

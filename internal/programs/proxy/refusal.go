@@ -16,6 +16,7 @@ type refusal string
 func (r refusal) Error() string { return string(r) }
 
 const (
+	errNoServer  refusal = "vigil proxy finds no NATS server that answers; its log has the causes"
 	errWebSocket refusal = "vigil proxy does not support WebSocket or HTTP; connect to it with nats://"
 	errClientTLS refusal = "vigil proxy does not accept TLS from clients; connect to it with nats:// and without a TLS option, and give the TLS settings to the proxy"
 

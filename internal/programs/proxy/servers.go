@@ -134,6 +134,14 @@ func (l *serverList) markFailed(address string) {
 	l.failures[address] = l.failures[address].add(time.Now())
 }
 
+// markDown is markFailed for a refused connection. It reports whether the address has refused for restartWait.
+func (l *serverList) markDown(address string) (staysDown bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failures[address] = l.failures[address].addDown(time.Now())
+	return l.failures[address].staysDown()
+}
+
 // markRefusal is markFailed for a server that has sent its INFO, but takes no client. loss may be nil.
 func (l *serverList) markRefusal(address string, loss *connection.Loss) {
 	l.mu.Lock()

@@ -29,6 +29,7 @@ type status struct {
 	hub                    liveness.Hub // only counts the events
 	sent, received         tally
 	serverErrors, refusals atomic.Int64
+	hasHadLogin            atomic.Bool
 	dropped                tally // messages for clients that hung until their connection ended
 
 	mu sync.Mutex
@@ -36,8 +37,8 @@ type status struct {
 	// Guarded by mu.
 	roster
 	silent       liveness.SilentServers // by ID, since a session's machine ends with it
-	hintedAt     time.Time
-	missed       int // events that were dropped since the last one
+	notedAt      map[string]time.Time   // by text, for noteOnceAMinute
+	missed       int                    // events that were dropped since the last one
 	attempts     eventfilter.Filter
 	servers      connection.Status  // of the latest attempts to connect: State, Since, Server and LastHeard
 	lastErr      error              // of the latest attempt
@@ -53,7 +54,10 @@ func (t *tally) add(n connection.Tally) {
 }
 
 func newStatus() *status {
-	return &status{events: make(chan *Event, maxQueuedEvents), roster: newRoster(), servers: connection.Status{Since: time.Now()}}
+	return &status{
+		events: make(chan *Event, maxQueuedEvents), roster: newRoster(),
+		notedAt: make(map[string]time.Time), servers: connection.Status{Since: time.Now()},
+	}
 }
 
 // emit queues an event without waiting. The caller holds mu.
@@ -78,6 +82,16 @@ func (st *status) note(client, text string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.emit(noteOf(client, text))
+}
+
+// noteOnceAMinute is note with one limit for all clients. The text must be fixed, because it is kept.
+func (st *status) noteOnceAMinute(client, text string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if time.Since(st.notedAt[text]) >= time.Minute {
+		st.notedAt[text] = time.Now()
+		st.emit(noteOf(client, text))
+	}
 }
 
 // attemptFailed records why a server cannot be used. A cause that repeats is noted once a minute.
@@ -128,6 +142,7 @@ func (st *status) login(s *session, id identity) (isRetry bool) {
 	}
 	c := &clientState{id: id, server: s.server, since: time.Now()}
 	st.add(s, c)
+	st.hasHadLogin.Store(true)
 	st.failedLogins = nil
 	if !st.retries[s] {
 		st.addNew(c)
@@ -331,17 +346,6 @@ func (st *status) failLogin(s *session, loss *connection.Loss) *failedLogin {
 		}
 	}
 	return login
-}
-
-// hintAtTLS is called for a client that has read the INFO, and has left without a byte. A port check can look the same, so
-// the log gets the hint at most once a minute.
-func (st *status) hintAtTLS(id identity, now time.Time) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if now.Sub(st.hintedAt) >= time.Minute {
-		st.hintedAt = now
-		st.emit(noteOf(id.String(), "the client has left before its login, perhaps because it wants TLS. "+errClientTLS.Error()))
-	}
 }
 
 // cutOff is called before the proxy closes a client that has not read up to the FIN. Its kernel may then discard messages
