@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/connection"
 	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wire"
@@ -39,8 +40,8 @@ func (c crashingConn) Write(p []byte) (int, error) {
 }
 
 // beginRestart connects a client with a plain subscription (sid 1) and one in a queue group (sid 2), and ends its
-// connection. The next dial is refused, and wraps get the connections after that. The channel gets the received payloads.
-func (r *rig) beginRestart(cfg Config, wraps ...func(net.Conn) net.Conn) <-chan string {
+// connection. The next dial is refused, and wrap gets the connection after that. The channel gets the received payloads.
+func (r *rig) beginRestart(cfg Config, wrap func(net.Conn) net.Conn) <-chan string {
 	r.peer.start()
 	var dials atomic.Int32
 	cfg.RetryBase, cfg.RetryCap = time.Millisecond, time.Millisecond
@@ -51,8 +52,8 @@ func (r *rig) beginRestart(cfg Config, wraps ...func(net.Conn) net.Conn) <-chan 
 			return nil, syscall.ECONNREFUSED
 		}
 		nc, err := r.net.DialContext(ctx, network, address)
-		if i := int(number) - 3; i >= 0 && i < len(wraps) {
-			nc = wraps[i](nc)
+		if number == 3 {
+			nc = wrap(nc)
 		}
 		return nc, err
 	}
@@ -107,7 +108,7 @@ func TestCrashAtEachStepOfReconnect(t *testing.T) {
 					}
 					time.Sleep(2 * time.Second) // a connection that came into use is stale by then
 					r.publish("queued")
-					time.Sleep(5500 * time.Millisecond)
+					time.Sleep(14500 * time.Millisecond) // a silent login gets 15 s
 					wantReceived(t, received, "queued")
 
 					time.Sleep(20 * time.Second)
@@ -118,4 +119,72 @@ func TestCrashAtEachStepOfReconnect(t *testing.T) {
 			})
 		}
 	}
+}
+
+// mutedAtSubs makes the peer answer no PING after the login. The test sends the answers.
+type mutedAtSubs struct {
+	net.Conn
+	peer   *peer
+	writes int
+}
+
+func (c *mutedAtSubs) Write(p []byte) (int, error) {
+	c.writes++
+	if c.writes == 2 {
+		c.peer.mu.Lock()
+		c.peer.conns[len(c.peer.conns)-1].mute = true
+		c.peer.mu.Unlock()
+	}
+	return c.Conn.Write(p)
+}
+
+func (r *rig) muteAtSubs(nc net.Conn) net.Conn { return &mutedAtSubs{Conn: nc, peer: r.peer} }
+
+// A new connection would answer at once, but only the stalled one has the messages.
+func TestStallAfterTheSubsLosesNothing(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		received := r.beginRestart(Config{}, r.muteAtSubs)
+		defer r.end()
+		time.Sleep(10 * time.Second)
+		stalled := r.peer.conn(1)
+		stalled.set(false, false)
+		stalled.send(wire.PongLine + "MSG s 1 4\r\nnews\r\nMSG jobs 2 3\r\njob\r\n")
+		wantReceived(t, received, "news", "job")
+		r.wantKinds("one outage", "connected, lost, resumed")
+	})
+}
+
+func TestCloseWhileTheSubsWait(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.beginRestart(Config{}, r.muteAtSubs)
+		defer r.end()
+		time.Sleep(3 * time.Second)
+		began := time.Now()
+		err := r.client.Close()
+		if took, open := time.Since(began), r.peer.open(); err != nil || took > 0 || open > 0 {
+			t.Errorf("Close: error %v, took %v, left %d connections", err, took, open)
+		}
+	})
+}
+
+// The spare line has brought all messages until its server falls silent, too. The deaf window must not stay empty.
+func TestCrashOfAPromotedSpareLine(t *testing.T) {
+	const timeout = 15 * time.Second
+	withTwoServers(t, Config{AttemptTimeout: timeout}, Always, func(c *twoServers) {
+		c.feed(3*time.Second, 10*time.Millisecond)
+		c.other.inUse().set(true, true)
+		silentAt := time.Now()
+		c.peer.inUse().nc.Close()
+		time.Sleep(timeout + 2*time.Second)
+		e := c.last(connection.EventResumed)
+		if e.DeafFrom.After(silentAt) || e.DeafTo.Before(silentAt.Add(timeout)) {
+			t.Errorf("the deaf window is %v to %v after the silence began", e.DeafFrom.Sub(silentAt), e.DeafTo.Sub(silentAt))
+		}
+		c.feed(3*time.Second, 10*time.Millisecond)
+		if missed := c.missed(); len(missed) > 0 {
+			t.Errorf("missed %v", missed)
+		}
+	})
 }

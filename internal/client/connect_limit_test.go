@@ -54,21 +54,17 @@ func TestReconnectToLateServer(t *testing.T) {
 		dials []delays // all that the client may make
 		want  time.Duration
 	}{
-		{"a crowd after a restart", []delays{refused, {3 * s, 10 * s, 10 * s}, silent, silent}, 23 * s},
-		{"a long queue", []delays{{7 * s, 10 * s}, silent, silent, silent}, 17 * s},
+		{"a crowd after a restart", []delays{refused, {3 * s, 10 * s, 10 * s}}, 23 * s},
+		{"a long queue", []delays{{7 * s, 10 * s}, silent, silent}, 17 * s},
 		{"a dead server behind a load balancer", []delays{silent, prompt}, 2 * s},
 		{"a port that is silent for long", append(slices.Repeat([]delays{silent}, 8), prompt), 30 * s},
 		{"a queue after a silent port", append(slices.Repeat([]delays{silent}, 5), delays{5 * s}, silent), 23 * s},
 		{"a login that hangs", []delays{{0, time.Hour}, prompt}, 2 * s},
-		{"a login that hangs after a late INFO", []delays{{3*s - time.Millisecond, time.Hour}, silent, prompt}, 9 * s},
-		{"a refused second login", []delays{refused, {0, 10 * s}, refused}, 10 * s},
-		{"a refusal while the subscriptions wait", []delays{refused, {0, 0, 10 * s}, refused}, 10 * s},
-		{"a second login that is slower", []delays{refused, {0, 8 * s}, {0, 8 * s}}, 8 * s},
-		{"two logins that hang", []delays{refused, {0, time.Hour}, {0, time.Hour}, prompt}, 16 * s},
-		{"subscriptions that are always slow", []delays{refused, {0, 0, 8 * s}, {0, 0, 8 * s}}, 8 * s},
-		{"second subscriptions that hang", []delays{refused, {0, 0, 12 * s}, {0, 0, time.Hour}}, 12 * s},
-		{"second subscriptions that are slow", []delays{refused, {0, 0, time.Hour}, {0, 0, 8 * s}}, 14 * s},
-		{"subscriptions that hang twice", []delays{refused, {0, 0, time.Hour}, {0, 0, time.Hour}, prompt}, 16 * s},
+		{"a login that hangs after a late INFO", []delays{{3*s - time.Millisecond, time.Hour}, silent, prompt}, 18 * s},
+		{"a slow login after a restart", []delays{refused, {0, 14 * s}}, 14 * s},
+		{"slow subscriptions after a restart", []delays{refused, {0, 0, 14 * s}}, 14 * s},
+		{"a login that hangs after a restart", []delays{refused, {0, time.Hour}, prompt}, 15 * s},
+		{"subscriptions that hang after a restart", []delays{refused, {0, 0, time.Hour}, prompt}, 15 * s},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

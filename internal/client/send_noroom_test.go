@@ -65,7 +65,7 @@ func TestNoRoom(t *testing.T) {
 				}
 				result := search.NoInfo // on a slow machine, attempts may fail in such ways first
 				for result >= search.NoInfo && result <= search.Unfinished {
-					patient := search.Attempt{LateAfter: testenv.Patience, Connected: func() {}, Silent: func(time.Duration) {}, Answered: func() time.Duration { return testenv.Patience }}
+					patient := search.Attempt{LateAfter: testenv.Patience, Connected: func() {}, Answered: func() time.Duration { return testenv.Patience }}
 					result = cl.dialer.dial(t.Context(), &attempt{server: listOf(t, url).entries[0].server, search: patient}).outcome
 				}
 				if result != search.NoRoom {

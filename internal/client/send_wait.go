@@ -311,7 +311,7 @@ func (tx *sender) describeOwn() (*conn, liveness.Closing) {
 // unfinished returns the messages that are queued, or wait for a confirmation on an open connection. mu is held.
 func (tx *sender) unfinished() connection.UnsentError {
 	u := connection.UnsentError{Queued: tx.out.tally}
-	for _, c := range append([]*conn{tx.own, tx.spare, tx.next}, tx.losers...) {
+	for _, c := range [...]*conn{tx.own, tx.spare, tx.next} {
 		if c != nil {
 			u.Queued = u.Queued.Plus(c.out.replies.tally)
 			u.Unconfirmed = u.Unconfirmed.Plus(c.tracker.unconfirmed())

@@ -9,6 +9,5 @@
 //  4. [Plan.Fail] records a failure. The [Backoff] after it depends on the work that the attempt has cost the server.
 //  5. discardRest waits for the other attempts, and closes their connections.
 //
-// A [Race] adds a second attempt if a server is silent after its INFO.
 // loginSlots limits the logins that doubts cause in a process.
 package search
