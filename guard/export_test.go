@@ -1,7 +1,10 @@
 package guard
 
 import (
+	"context"
 	"errors"
+	"net"
+	"net/url"
 	"testing"
 	"time"
 
@@ -9,6 +12,7 @@ import (
 
 	"vigil/guard/internal/natsprivate"
 	"vigil/internal/client/lines"
+	"vigil/internal/client/search"
 )
 
 // PausedWaitOf returns how long the guard would wait for a pause of the server in use.
@@ -29,4 +33,12 @@ func SimulateUnknownRelease(t *testing.T) {
 	cause := errors.New("the test has changed it")
 	checkRelease = func() error { return cause }
 	t.Cleanup(func() { checkRelease = natsprivate.CheckWrites })
+}
+
+// TryLogin makes a trial login at address, with the options of nc.
+func TryLogin(ctx context.Context, nc *nats.Conn, address string) error {
+	target := search.Target{URL: &url.URL{Scheme: "nats", Host: address}, Address: address}
+	r := recheck{guard: guardOf(nc), dial: new(net.Dialer).DialContext, target: target, needsLogin: true}
+	_, err := r.connect(ctx)
+	return err
 }

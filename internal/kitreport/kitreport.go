@@ -91,18 +91,20 @@ func Send(nc net.Conn, port Port, state State) {
 	if kit := findKit(nc); kit != nil {
 		kit.HandleReport(newReport(nc, state))
 	} else if address, ok := port.addressFor(nc); ok {
-		// Owned by this call. Ends within sendTimeout.
-		go newReport(nc, state).sendTo(address)
+		newReport(nc, state).startSending(address)
 	}
 }
 
-// SendFirst is like Send, but waits until the test kit has the report. Call it between INFO and CONNECT: without a report,
-// the kit counts a login as a reconnect.
-func SendFirst(nc net.Conn, port Port, state State) {
+// SendFirst is like Send, but waits until the test kit has the report, or loginEnded is closed. Call it between INFO and
+// CONNECT: without a report, the kit counts a login as a reconnect.
+func SendFirst(nc net.Conn, port Port, state State, loginEnded <-chan struct{}) {
 	if kit := findKit(nc); kit != nil {
 		kit.HandleReport(newReport(nc, state))
 	} else if address, ok := port.addressFor(nc); ok {
-		newReport(nc, state).sendTo(address)
+		select {
+		case <-newReport(nc, state).startSending(address):
+		case <-loginEnded:
+		}
 	}
 }
 
@@ -135,6 +137,17 @@ func (p Port) addressFor(nc net.Conn) (address netip.AddrPort, ok bool) {
 }
 
 const sendTimeout = 10 * time.Second
+
+// startSending returns a channel that is closed when sendTo has ended.
+func (r Report) startSending(address netip.AddrPort) <-chan struct{} {
+	ended := make(chan struct{})
+	// Owned by the caller, which need not wait for it. Ends within sendTimeout.
+	go func() {
+		defer close(ended)
+		r.sendTo(address)
+	}()
+	return ended
+}
 
 // sendTo ignores errors: the test kit may have ended. If it has not, its wait fails and names the client.
 func (r Report) sendTo(address netip.AddrPort) {

@@ -78,7 +78,7 @@ func TestSendFirstWaitsForTheKit(t *testing.T) {
 	}()
 	kit := listener.Addr().(*net.TCPAddr)
 	nc := addressedConn{local: &net.TCPAddr{IP: kit.IP, Port: 5000}, remote: kit}
-	SendFirst(nc, Port{Number: uint16(kit.Port), Client: 5000}, Standby)
+	SendFirst(nc, Port{Number: uint16(kit.Port), Client: 5000}, Standby, t.Context().Done())
 	if len(handled) == 0 {
 		t.Fatal("SendFirst has returned before the kit had the report")
 	}
