@@ -60,7 +60,7 @@ func (f *streamFinder) find(filter string, isNeeded func() bool) error {
 		_, isInterrupted := errors.AsType[*InterruptedError](err)
 		isNamed := failed.stream != "" // so there is an API, even if it is that of another server
 		isAway := isRefusal && jsapi.IsTemporary(refusal) || errors.Is(err, client.ErrOverdue) && (isNamed || cl.HasJetStream())
-		isLast := f.hasGivenUp || !cl.HasPeers() || time.Since(began) >= electionTime
+		isLast := f.hasGivenUp || !cl.HasPeers() || time.Since(began) >= jsapi.ElectionTimeout
 		switch {
 		case err == nil:
 			if attempt > 0 {

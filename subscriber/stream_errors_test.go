@@ -25,10 +25,10 @@ func TestErrorFilter(t *testing.T) {
 		{jsclient.ErrNoJetStream, true, reportErrorAfter, reportErrorAfter},
 		{noLeader, false, 0, never},
 		{jsapi.ErrAway, true, reportErrorAfter, never},
-		{jsclient.ErrNoAnswer, true, electionTime, never},
+		{jsclient.ErrNoAnswer, true, jsapi.ElectionTimeout, never},
 		{errNoConsumerAnswer, true, reportErrorAfter, reportErrorAfter},
 		{refusedPullError("billing", noResponders, true), true, reportErrorAfter, never},
-		{refusedPullError("billing", noResponders, false), true, reportErrorAfter, electionTime},
+		{refusedPullError("billing", noResponders, false), true, reportErrorAfter, jsapi.ElectionTimeout},
 	} {
 		var f errorFilter
 		event, loop := never, never

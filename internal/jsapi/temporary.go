@@ -11,6 +11,9 @@ import (
 	"vigil/internal/wire"
 )
 
+// ElectionTimeout is longer than the 9 s in which a cluster elects a leader.
+const ElectionTimeout = 15 * time.Second
+
 // ErrAway is the error for the status "no responders", if JetStream has answered before or runs on another server.
 var ErrAway = errors.New("JetStream has no responders; the server with the stream may be down or not connected")
 

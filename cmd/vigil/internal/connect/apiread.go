@@ -10,9 +10,6 @@ import (
 	"vigil/publisher"
 )
 
-// ElectionTimeout is longer than the 9 s in which a cluster elects a leader.
-const ElectionTimeout = 15 * time.Second
-
 // repeatReadAfter is the time between two copies of a request in ReadAPI.
 const repeatReadAfter = time.Second
 

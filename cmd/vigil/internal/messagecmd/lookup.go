@@ -34,7 +34,7 @@ func (l *lookup) read(ctx context.Context, subject string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, connect.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, jsapi.ElectionTimeout)
 	defer cancel()
 	return connect.ReadAPI(ctx, pub, l.domain.Address(subject), nil, jsapi.IsServed)
 }

@@ -51,7 +51,7 @@ func (f *commonFlags) register(cmd *cobra.Command) {
 	f.Register(cmd)
 	f.RegisterJSON(cmd)
 	f.RegisterDomain(cmd)
-	cmd.Flags().Var(cli.Time(&f.timeout, connect.ElectionTimeout), "timeout", "how long to wait for an answer of JetStream")
+	cmd.Flags().Var(cli.Time(&f.timeout, jsapi.ElectionTimeout), "timeout", "how long to wait for an answer of JetStream")
 }
 
 // withServer connects, and calls do.
