@@ -3,18 +3,23 @@ package publisher
 //vigil:pure
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 )
 
 // askedSubjects has the subjects whose streams were looked up. For these, knownStreams has all streams that the API
 // shows. The zero value covers no subject.
 type askedSubjects struct {
-	filters   []string        // may have wildcards
-	expiresAt time.Time       // of the filters
+	exact     map[string]bool
+	filter    string          // a wildcard subject, or empty
+	expiresAt time.Time       // of exact and filter
+	widenedAt time.Time       // start of the latest lookup of a wildcard subject, unless it has succeeded
 	forbidden map[string]bool // subjects that the server has refused since the last barrier
 
 	// A failure covers all subjects, but only on its connection.
@@ -24,14 +29,17 @@ type askedSubjects struct {
 }
 
 const (
-	// maxSingleLookups limits the subjects that are looked up one by one. A wildcard subject needs only one lookup, but
-	// finds streams that the publisher may never use.
+	// Above maxSingleLookups subjects, the publisher tries a wildcard subject. That needs only one lookup, but finds streams
+	// that the publisher may never use.
 	maxSingleLookups = 8
+	// While such a stream is silent, each subject needs a request. These limit the duration of a lookup, and the memory.
+	maxSubjectsPerLookup = 256
+	maxExactSubjects     = 1 << 16
 	// lookupLifetime is how long the result of a lookup counts. A stream may be created after it.
 	lookupLifetime = time.Minute
 )
 
-// expire removes the results that are too old, and the failures of another connection.
+// expire removes the results that are too old, and the failures of another connection. Call it before adding a result.
 func (a *askedSubjects) expire(connection int64, now time.Time) {
 	if connection != a.connection {
 		a.connection, a.hasNoAPI, a.failedAt = connection, false, time.Time{}
@@ -39,27 +47,25 @@ func (a *askedSubjects) expire(connection int64, now time.Time) {
 	if now.Sub(a.failedAt) >= lookupLifetime {
 		a.failedAt = time.Time{}
 	}
-	if !now.Before(a.expiresAt) {
-		a.filters = nil
+	if !now.Before(a.expiresAt) || len(a.exact) >= maxExactSubjects {
+		a.exact, a.filter, a.expiresAt = make(map[string]bool), "", now.Add(lookupLifetime)
 	}
 }
 
 // covers reports whether a message to subj needs no lookup.
 func (a *askedSubjects) covers(subj string) bool {
-	if a.hasNoAPI || !a.failedAt.IsZero() || a.forbidden[subj] {
-		return true
-	}
-	return slices.ContainsFunc(a.filters, func(filter string) bool { return subject.Match(filter, subj) })
+	return a.hasNoAPI || !a.failedAt.IsZero() || subject.Match(a.filter, subj) || a.exact[subj] || a.forbidden[subj]
 }
 
-// add records the result of streamFinder.find.
-func (a *askedSubjects) add(filter string, result error, now time.Time) {
+// addFilter records that streamFinder.findAll has succeeded.
+func (a *askedSubjects) addFilter(filter string) { a.filter, a.widenedAt = filter, time.Time{} }
+
+// add records the results of streamFinder.find.
+func (a *askedSubjects) add(isSilent map[string]bool, result error, now time.Time) {
+	for subj := range isSilent {
+		a.exact[subj] = !isSilent[subj] // knownStreams has only some subjects of a silent stream
+	}
 	switch result {
-	case nil:
-		if len(a.filters) == 0 {
-			a.expiresAt = now.Add(lookupLifetime)
-		}
-		a.filters = append(a.filters, filter)
 	case errLookupFailed:
 		a.failedAt = now
 	case errNoAPI:
@@ -75,14 +81,16 @@ func (a *askedSubjects) addForbidden(subj string) {
 	a.forbidden[subj] = true
 }
 
-// nextFilter returns the filter of the next lookup for some different subjects. After maxSingleLookups, each filter
-// includes all earlier ones, and so has fewer tokens than the last.
-func (a *askedSubjects) nextFilter(subjects []string) string {
-	filter := subjects[0]
-	if len(a.filters)+len(subjects) <= maxSingleLookups {
-		return filter
+// widen returns a wildcard subject to look up instead of these different subjects, or "". It includes all earlier
+// lookups, and so has fewer tokens than the last one.
+func (a *askedSubjects) widen(subjects []string, now time.Time) (filter string) {
+	areFew := a.filter == "" && len(a.exact)+len(subjects) <= maxSingleLookups
+	if areFew || now.Sub(a.widenedAt) < jsapi.ElectionTimeout {
+		return ""
 	}
-	for _, other := range slices.Concat(subjects[1:], a.filters) {
+	a.widenedAt = now
+	filter = cmp.Or(a.filter, subjects[0])
+	for _, other := range slices.AppendSeq(slices.Clip(subjects), maps.Keys(a.exact)) {
 		filter = commonFilter(filter, other)
 	}
 	return filter

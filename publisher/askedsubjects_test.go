@@ -8,17 +8,24 @@ import (
 
 func TestMillionSubjectsNeedFewLookups(t *testing.T) {
 	var a askedSubjects
+	now, lookups := time.Unix(1000, 0), 0
+	a.expire(0, now)
 	for _, step := range []struct{ prefix, filter string }{{"a.b.", "a.b.>"}, {"a.bc.", "a.>"}, {"a.", "a.>"}, {"", ">"}} {
 		for n := range 250_000 {
 			if subj := step.prefix + strconv.Itoa(n); !a.covers(subj) {
-				a.add(a.nextFilter([]string{subj}), nil, time.Time{})
+				lookups++
+				if filter := a.widen([]string{subj}, now); filter != "" {
+					a.addFilter(filter)
+				} else {
+					a.add(map[string]bool{subj: false}, nil, now)
+				}
 			}
-			if len(a.filters) > maxSingleLookups+3 {
-				t.Fatalf("lookups: %q", a.filters)
+			if lookups > maxSingleLookups+3 {
+				t.Fatalf("%d lookups: %+v", lookups, a)
 			}
 		}
-		if last := a.filters[len(a.filters)-1]; last != step.filter {
-			t.Errorf("%+v: the last filter is %s", step, last)
+		if a.filter != step.filter {
+			t.Errorf("%+v: the last filter is %s", step, a.filter)
 		}
 	}
 }
@@ -30,7 +37,12 @@ func TestResultOfALookupExpires(t *testing.T) {
 	}{{nil, false, true}, {errLookupFailed, false, false}, {errNoAPI, true, false}} {
 		now := time.Unix(1000, 0)
 		var a askedSubjects
-		a.add("a", tc.result, now)
+		a.expire(0, now)
+		answers := map[string]bool{}
+		if tc.result == nil {
+			answers["a"] = false
+		}
+		a.add(answers, tc.result, now)
 		later, reconnected := a, a
 		a.expire(0, now.Add(time.Second))
 		later.expire(0, now.Add(lookupLifetime))

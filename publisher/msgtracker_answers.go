@@ -49,7 +49,7 @@ func (t *msgTracker) barrierDone(barrier uint64, now time.Time) {
 func (t *msgTracker) confirm(m *trackedMsg, now time.Time) {
 	m.awaitsLookup = false
 	switch {
-	case t.streams.holds(m.subject):
+	case t.mayBeForStream(m):
 		m.confirmedAt = now
 	case !t.asked.covers(m.subject):
 		m.awaitsLookup = true
@@ -62,25 +62,21 @@ func (t *msgTracker) confirm(m *trackedMsg, now time.Time) {
 	}
 }
 
-// nextLookup returns the filter of the next lookup. ok is false if no message waits for one.
-func (t *msgTracker) nextLookup() (filter string, ok bool) {
-	var subjects []string
+// nextLookup returns some of the subjects that wait for a lookup.
+func (t *msgTracker) nextLookup() (subjects []string) {
 	for _, m := range t.sent {
-		if m.awaitsLookup {
+		if m.awaitsLookup && len(subjects) < maxSubjectsPerLookup {
 			subjects = append(subjects, m.subject)
 		}
 	}
-	if len(subjects) == 0 {
-		return "", false
-	}
-	return t.asked.nextFilter(sortedSet(subjects)), true
+	return sortedSet(subjects)
 }
 
-// lookupDone handles the result of streamFinder.find.
-func (t *msgTracker) lookupDone(filter string, result error, now time.Time) {
-	t.asked.add(filter, result, now)
+// lookupDone is called when asked has a new result. isSilent is from streamFinder.find, or nil.
+func (t *msgTracker) lookupDone(isSilent map[string]bool, now time.Time) {
 	for _, m := range t.sent {
 		if m.awaitsLookup {
+			m.hasStream = isSilent[m.subject] && !t.streams.holds(m.subject)
 			t.confirm(m, now)
 		}
 	}
@@ -203,7 +199,7 @@ func (t *msgTracker) expire(now time.Time) (ask []streamID) {
 		if !t.isOverdue(m, now) {
 			continue
 		}
-		if !t.streams.holds(m.subject) { // a subscriber has received the message
+		if !t.mayBeForStream(m) { // a subscriber has received the message
 			t.markReceived(m)
 			continue
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,21 +30,19 @@ func inTurn(delay time.Duration, answers ...string) func(int64) (string, time.Du
 
 func TestPongIsNoReceiptBeforeTheLookup(t *testing.T) {
 	for name, tc := range map[string]struct {
-		names []string
+		names string
 		info  string
 		want  error
 	}{
-		"a stream":    {[]string{ordersNames}, ordersInfo, context.DeadlineExceeded},
-		"second page": {[]string{`{"total":2,"streams":["GONE"]}`, `{"total":2,"streams":["ORDERS"]}`}, ordersInfo, context.DeadlineExceeded},
-		"no stream":   {[]string{`{}`}, ordersInfo, nil},
-		"no_ack":      {[]string{ordersNames}, `{"config":{"subjects":["orders.>"],"no_ack":true}}`, nil},
+		"a stream":  {ordersNames, ordersInfo, context.DeadlineExceeded},
+		"no stream": {`{}`, ordersInfo, nil},
+		"no_ack":    {ordersNames, `{"config":{"subjects":["orders.>"],"no_ack":true}}`, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
-				answerLater(t, b, jsapi.StreamNames, inTurn(100*time.Millisecond, tc.names...))
+				answerLater(t, b, jsapi.StreamNames, inTurn(100*time.Millisecond, tc.names))
 				answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, tc.info))
-				answerLater(t, b, jsapi.StreamInfoOf("GONE"), inTurn(0, `{"error":{"code":404,"err_code":10059}}`))
 				serve(t, b, "orders.new", func(*subscriber.Msg) {})
 				pub := connectTo(t, b, publisher.Config{Confirmed: true, NeedReceiver: true})
 				err := pub.PublishSync(withinAMinute(t), "orders.new", nil)
@@ -152,22 +151,61 @@ func TestConfirmedIsDeafWhileItsStreamIsSilent(t *testing.T) {
 	})
 }
 
-func TestSilentStreamHidesNoOther(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		b := brokertest.Start(t)
-		names := `{"streams":["SILENT",` + strings.Repeat(`"OTHER",`, 100) + `"ORDERS"]}`
-		answerLater(t, b, jsapi.StreamNames, inTurn(0, names))
-		answerLater(t, b, jsapi.StreamInfoOf("OTHER"), inTurn(0, `{}`))
-		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, ordersInfo))
-		serve(t, b, jsapi.StreamInfoOf("SILENT"), func(*subscriber.Msg) {})
-		serve(t, b, "*.*", func(*subscriber.Msg) {})
-		pub := connectTo(t, b, publisher.Config{Confirmed: true, NeedReceiver: true})
-		for n := range 20 { // so the lookup has a wildcard
-			testenv.Must(t, pub.Publish(t.Context(), fmt.Sprint("ticks.", n), nil))
+// besideTwoStreams returns a publisher whose messages reach only a plain subscriber. The API lists AUDIT, and ORDERS on a
+// second page. AUDIT answers STREAM.INFO after auditDelay. requests counts those to STREAM.NAMES.
+func besideTwoStreams(t *testing.T, auditDelay time.Duration) (pub *publisher.Publisher, requests *atomic.Int64) {
+	b := brokertest.Start(t)
+	requests = new(atomic.Int64)
+	serve(t, b, jsapi.StreamNames, func(m *subscriber.Msg) {
+		requests.Add(1)
+		answer := `{}`
+		switch request := string(m.Data); {
+		case strings.Contains(request, "offset"), strings.Contains(request, "orders."):
+			answer = ordersNames
+		case strings.Contains(request, "audit."):
+			answer = `{"total":1,"streams":["AUDIT"]}`
+		case !strings.Contains(request, "."):
+			answer = `{"total":2,"streams":["AUDIT"]}`
 		}
-		err := pub.PublishSync(withinAMinute(t), "orders.new", nil)
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v without an ack", err)
-		}
+		_ = m.Respond(t.Context(), []byte(answer))
 	})
+	answerLater(t, b, jsapi.StreamInfoOf("AUDIT"), inTurn(auditDelay, `{"config":{"subjects":["audit.>"]}}`))
+	answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, ordersInfo))
+	serve(t, b, "*.*", func(*subscriber.Msg) {})
+	return connectTo(t, b, publisher.Config{NeedReceiver: true}), requests
+}
+
+func TestMessageWaitsOnlyForItsOwnStream(t *testing.T) {
+	const count = 150 // more than the publisher remembers for a silent stream
+	for name, tc := range map[string]struct {
+		auditDelay  time.Duration
+		maxRequests int64
+	}{"healthy": {0, 10}, "silent": {time.Hour, count + 2}} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				pub, requests := besideTwoStreams(t, tc.auditDelay)
+				began := time.Now()
+				for n := range 2 * count {
+					testenv.Must(t, pub.PublishSync(t.Context(), fmt.Sprint(n%count, ".ticks"), nil))
+				}
+				_, isDeaf := pub.Status().Deaf()
+				if took := time.Since(began); took > 300*time.Millisecond || isDeaf || requests.Load() > tc.maxRequests {
+					t.Errorf("%d requests in %v; Deaf is %v", requests.Load(), took, isDeaf)
+				}
+
+				var calls sync.WaitGroup
+				defer calls.Wait()
+				for n := range 3 * count {
+					calls.Go(func() {
+						first := []string{"audit.", "orders.", "plain."}[n%3]
+						err := pub.PublishSync(t.Context(), fmt.Sprint(first, n), nil)
+						isPlain, took := first == "plain.", time.Since(began)
+						if (err == nil) != isPlain || isPlain && took > time.Second {
+							t.Errorf("%s%d: got %v after %v", first, n, err, took)
+						}
+					})
+				}
+			})
+		})
+	}
 }

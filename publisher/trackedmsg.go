@@ -24,6 +24,7 @@ type trackedMsg struct {
 	barrier      uint64    // number of the latest barrier sent after the message, or 0
 	confirmedAt  time.Time // when a PONG confirmed the message, if a stream must still answer; else zero
 	awaitsLookup bool      // a PONG has confirmed the message, but a stream that is not known may hold its subject
+	hasStream    bool      // in this attempt, a lookup has named a stream that knownStreams lacks for the subject
 	err          error     // why the message was not received
 }
 
