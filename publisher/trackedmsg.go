@@ -5,10 +5,12 @@ package publisher
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client"
+	"vigil/internal/wire"
 )
 
 // trackedMsg is a published message.
@@ -49,4 +51,20 @@ func without(messages []*trackedMsg, m *trackedMsg) []*trackedMsg {
 	copy(messages[1:], messages[:i]) // acks come in order, so the front is the shorter part
 	messages[0] = nil
 	return messages[1:]
+}
+
+// newTrackedMsg copies its arguments. If subject itself were kept, every caller of Publish would have to allocate it on the
+// heap, even without NeedReceiver.
+func newTrackedMsg(subject string, header, data []byte) *trackedMsg {
+	both, n := slices.Concat(header, data), len(header)
+	return &trackedMsg{subject: strings.Clone(subject), header: both[:n:n], data: both[n:], done: func(error) {}}
+}
+
+// message returns the message as it was published.
+func (m *trackedMsg) message() Msg {
+	msg := Msg{Subject: m.subject, Data: m.data}
+	if len(m.header) > 0 {
+		msg.Header, _, _ = wire.ParseHeader(m.header) // valid, since send has encoded it
+	}
+	return msg
 }
