@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	subjects "vigil/internal/subject"
 )
 
 // recorded is an http.RoundTripper that returns recorded answers of nats-server's monitoring, from
@@ -246,7 +248,7 @@ func TestNear(t *testing.T) {
 		{"orders.new.eu.1", "orders.new", ""},
 	} {
 		got := explainMiss(tc.pattern, tc.subject)
-		if overlap(tc.pattern, tc.subject) {
+		if subjects.Overlap(tc.pattern, tc.subject) {
 			got = "meets"
 		}
 		if !strings.Contains(got, tc.want) || tc.want == "" && got != "" {

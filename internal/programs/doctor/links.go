@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	subjects "vigil/internal/subject"
 )
 
 // This file decides whether messages pass from one server to another, by routes, gateways and leaf connections.
@@ -245,7 +247,7 @@ func (s *Snapshot) mayPass(from, to *Server, in interest) bool {
 		isSeen := slices.ContainsFunc(s.Servers, func(other Server) bool { return other.Name == leaf.Name })
 		isWanted := slices.ContainsFunc(leaf.Subjects, func(entry string) bool {
 			pattern, _, _ := strings.Cut(entry, " ")
-			return overlap(pattern, in.subject)
+			return subjects.Overlap(pattern, in.subject)
 		})
 		return isWanted && (!isSeen || leaf.Name == to.Name) && !leafDenies(from, to, leaf, in.subject)
 	})

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	subjects "vigil/internal/subject"
 )
 
 // This file reports receivers that exist, but that the messages may not reach.
@@ -67,7 +69,7 @@ func (s *Snapshot) leaderOf(g *Group) *Server {
 // tracedBarrier returns a barrier if a server has not passed the traced message on to the subscription's server.
 func (d *diagnosis) tracedBarrier(t Trace, in interest) *barrier {
 	isLocal := t.serverID == in.server.ID || in.via.mayLeadTo(t)
-	if t.isDropped() || in.isRelay || isLocal || !overlap(in.pattern, cmp.Or(t.MappedTo, d.subject)) {
+	if t.isDropped() || in.isRelay || isLocal || !subjects.Overlap(in.pattern, cmp.Or(t.MappedTo, d.subject)) {
 		return nil
 	}
 	isPassed := t.leavesCluster || len(t.routes) > 0 // a peer may have the leaf connection

@@ -5,6 +5,8 @@ package doctor
 import (
 	"slices"
 	"strings"
+
+	subjects "vigil/internal/subject"
 )
 
 // This file evaluates the permissions of users and of routes.
@@ -29,7 +31,7 @@ func (s *Subjects) denial(subject, queue string) string {
 	}
 	for _, entry := range s.Deny {
 		pattern, group := cutQueue(entry)
-		if covers(pattern, subject) && (group == "" || queue != "" && covers(group, queue)) {
+		if subjects.Covers(pattern, subject) && (group == "" || queue != "" && subjects.Covers(group, queue)) {
 			return entry
 		}
 	}
@@ -43,7 +45,7 @@ func (s *Subjects) allowsAll(subject string) bool {
 	}
 	return s.denial(subject, "") == "" && (len(s.Allow) == 0 || slices.ContainsFunc(s.Allow, func(entry string) bool {
 		pattern, queue := cutQueue(entry)
-		return queue == "" && covers(pattern, subject)
+		return queue == "" && subjects.Covers(pattern, subject)
 	}))
 }
 
@@ -54,7 +56,7 @@ func (s *Subjects) ban(subject string) string {
 	}
 	denied := s.denial(subject, "")
 	for _, entry := range s.Allow {
-		if pattern, queue := cutQueue(entry); overlap(pattern, subject) {
+		if pattern, queue := cutQueue(entry); subjects.Overlap(pattern, subject) {
 			common, _ := rename(subject, pattern, "")
 			if denied = s.denial(common, queue); denied == "" {
 				return ""
@@ -78,7 +80,7 @@ func (s *Subjects) limits(subject string) string {
 	relevant := func(entries []string) []string {
 		return slices.DeleteFunc(slices.Clone(entries), func(entry string) bool {
 			pattern, _ := cutQueue(entry)
-			return !overlap(pattern, subject)
+			return !subjects.Overlap(pattern, subject)
 		})
 	}
 	var texts []string

@@ -5,6 +5,8 @@ package doctor
 import (
 	"fmt"
 	"slices"
+
+	subjects "vigil/internal/subject"
 )
 
 // This file checks rules with several possible results, such as a mapping with weights or partitions. A subscriber to one
@@ -55,9 +57,9 @@ func (d *diagnosis) receiversOf(sh share) (isRead, isStored bool) {
 	part := diagnosis{current: d.current, targets: make(map[string][]string)}
 	part.follow(sh.account, sh.subject)
 	part.checkStreams()
-	matches := overlap
+	matches := subjects.Overlap
 	if sh.isVague {
-		matches = covers
+		matches = subjects.Covers
 	}
 	hasSubscriber := slices.ContainsFunc(d.report.Subscribers, func(s Subscriber) bool {
 		return slices.ContainsFunc(part.targets[s.Account], func(subject string) bool { return matches(s.Subject, subject) })

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	subjects "vigil/internal/subject"
 	"vigil/internal/typo"
 )
 
@@ -16,7 +17,7 @@ func overlapLiterally(a, b string) bool {
 	x, y := strings.Split(a, "."), strings.Split(b, ".")
 	for i := range min(len(x), len(y)) {
 		if x[i] == y[i] && x[i] != "*" && x[i] != ">" {
-			return overlap(a, b)
+			return subjects.Overlap(a, b)
 		}
 	}
 	return false
@@ -67,7 +68,7 @@ func hasBrokenWildcard(pattern, subject string) bool {
 			broken, x[i] = true, "*"
 		}
 	}
-	return broken && overlap(strings.Join(x, "."), subject)
+	return broken && subjects.Overlap(strings.Join(x, "."), subject)
 }
 
 // widened returns a pattern that also matches subjects with more tokens: orders.> for orders.*.
@@ -152,7 +153,7 @@ func (d *diagnosis) checkSimilar() {
 					known.more++
 					continue
 				}
-				if overlap(sub.Subject, d.subject) || isInternal(sub.Subject) || d.arrivesAs(client.account(), sub.Subject) != "" {
+				if subjects.Overlap(sub.Subject, d.subject) || isInternal(sub.Subject) || d.arrivesAs(client.account(), sub.Subject) != "" {
 					continue
 				}
 				if why := explainMiss(sub.Subject, d.subject); why != "" {

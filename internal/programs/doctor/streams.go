@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	subjects "vigil/internal/subject"
 	"vigil/internal/units"
 )
 
@@ -84,7 +85,7 @@ func (o *origin) copies(subject string) string {
 // apply returns the new subject, or "" if subject does not match From.
 func (t transform) apply(subject string) string {
 	from := cmp.Or(t.From, ">")
-	if !overlap(from, subject) {
+	if !subjects.Overlap(from, subject) {
 		return ""
 	}
 	changed, _ := rename(subject, from, t.To)
@@ -119,7 +120,7 @@ func findHolders(streams []*Stream, targets map[string][]string) (holders []hold
 	}
 	for _, s := range streams {
 		for _, subject := range targets[s.Account] {
-			if slices.ContainsFunc(s.Config.Subjects, func(p string) bool { return overlap(p, subject) }) {
+			if slices.ContainsFunc(s.Config.Subjects, func(p string) bool { return subjects.Overlap(p, subject) }) {
 				add(s, subject, "")
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	subjects "vigil/internal/subject"
 )
 
 // subscribed is an open connection with subscriptions that get the messages.
@@ -33,7 +35,7 @@ func (d *diagnosis) checkSubscribers() {
 			for _, sub := range client.Subs {
 				if d.arrivesAs(client.account(), sub.Subject) != "" {
 					matching = append(matching, newSubscriber(server, client, sub))
-				} else if overlap(sub.Subject, d.subject) {
+				} else if subjects.Overlap(sub.Subject, d.subject) {
 					sameSubject = append(sameSubject, newSubscriber(server, client, sub))
 				}
 			}

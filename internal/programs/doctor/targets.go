@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	subjects "vigil/internal/subject"
 )
 
 // This file finds where the messages arrive. A mapping gives them another subject, and imports pass them to
@@ -46,7 +48,7 @@ func (d *diagnosis) findTargets() {
 // returns "" if they do not.
 func (d *diagnosis) arrivesAs(account, pattern string) string {
 	for _, subject := range d.targets[account] {
-		if overlap(pattern, subject) {
+		if subjects.Overlap(pattern, subject) {
 			return subject
 		}
 	}
@@ -85,9 +87,9 @@ func (s *Snapshot) accountsInUse() map[string]bool {
 const completeWeights = "unless that is intended, make its weights add up to 100%"
 
 // mapped returns the subjects that messages to published have after the mappings of account.
-func (d *diagnosis) mapped(account, published string) (subjects []string) {
+func (d *diagnosis) mapped(account, published string) (results []string) {
 	report := func(subject string) {
-		if subjects = append(subjects, subject); subject != published {
+		if results = append(results, subject); subject != published {
 			d.addOnce(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", accountSuffix(account), printable(subject)),
 				Remedy: "subscribers and streams need the new subject"})
 		}
@@ -101,7 +103,7 @@ func (d *diagnosis) mapped(account, published string) (subjects []string) {
 		return d.reportVariants(published, variants)
 	}
 	mappings, replaced := d.current.Accounts[account].Mappings, false
-	sources := slices.DeleteFunc(slices.Sorted(maps.Keys(mappings)), func(from string) bool { return !overlap(from, published) })
+	sources := slices.DeleteFunc(slices.Sorted(maps.Keys(mappings)), func(from string) bool { return !subjects.Overlap(from, published) })
 	for _, from := range sources {
 		doubt := mappingDoubt(mappings, published, from)
 		weight := 0 // of the messages that this mapping passes on in every cluster
@@ -120,12 +122,12 @@ func (d *diagnosis) mapped(account, published string) (subjects []string) {
 			d.addOnce(Finding{Level: Warning, Kind: kindMapping, Remedy: completeWeights,
 				Text: fmt.Sprintf("the mapping of %s%s drops %d%% of the messages", printable(from), accountSuffix(account), 100-weight)})
 		}
-		replaced = replaced || len(mappings[from]) > 0 && covers(from, published)
+		replaced = replaced || len(mappings[from]) > 0 && subjects.Covers(from, published)
 	}
 	if !replaced {
-		subjects = append(subjects, published)
+		results = append(results, published)
 	}
-	return subjects
+	return results
 }
 
 // mappingDoubt returns the doubt of the shares of the mapping from.
@@ -134,7 +136,7 @@ func mappingDoubt(mappings map[string][]Destination, published, from string) str
 		return "in which cluster they are published"
 	}
 	for other := range mappings {
-		if other != from && covers(other, published) { // a server uses the first one, and does not report their order
+		if other != from && subjects.Covers(other, published) { // a server uses the first one, and does not report their order
 			return "which of several mappings the server uses"
 		}
 	}
@@ -149,7 +151,7 @@ func (d *diagnosis) follow(account, subject string) {
 	d.targets[account] = append(d.targets[account], subject)
 	for _, i := range d.current.Accounts[account].Imports {
 		// The server itself adds imports for its own services, such as $JS.API.
-		if i.Type == "service" && !i.Invalid && !isInternal(i.Local) && overlap(cmp.Or(i.Local, i.Remote), subject) {
+		if i.Type == "service" && !i.Invalid && !isInternal(i.Local) && subjects.Overlap(cmp.Or(i.Local, i.Remote), subject) {
 			// The mappings of the exporting account apply to a request, too.
 			for _, request := range d.mapped(i.Account, d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote)) {
 				d.pass(i.Account, request, account+" imports the service")
@@ -158,7 +160,7 @@ func (d *diagnosis) follow(account, subject string) {
 	}
 	for _, importer := range slices.Sorted(maps.Keys(d.current.Accounts)) {
 		for _, i := range d.current.Accounts[importer].Imports {
-			if i.Type == "stream" && !i.Invalid && i.Account == account && overlap(i.Remote, subject) {
+			if i.Type == "stream" && !i.Invalid && i.Account == account && subjects.Overlap(i.Remote, subject) {
 				d.pass(importer, d.rename(importer, subject, i.Remote, i.Local), "it imports them from "+account)
 			}
 		}
@@ -214,9 +216,9 @@ func (d *diagnosis) reportVariants(published string, variants []variant) []strin
 		Text: fmt.Sprintf("%s and %s have different mappings for %s: the result depends on the publisher's server",
 			variants[0].server, variants[1].server, printable(published))})
 	d.gaps = append(d.gaps, Gap{What: "which mappings apply", Remedy: traceFromPublisher}) // a message may pass several of them
-	subjects := []string{published}
+	results := []string{published}
 	for _, v := range variants {
-		subjects = append(subjects, v.subjects...)
+		results = append(results, v.subjects...)
 	}
-	return subjects
+	return results
 }

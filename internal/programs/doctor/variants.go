@@ -5,6 +5,8 @@ package doctor
 import (
 	"fmt"
 	"slices"
+
+	subjects "vigil/internal/subject"
 )
 
 // This file compares the mappings of the servers. A server maps the messages from its clients and leaf connections. So
@@ -27,7 +29,7 @@ type variant struct {
 func newVariant(server string, mappings map[string][]Destination, published string) variant {
 	v := variant{server: server}
 	for from, destinations := range mappings {
-		if !overlap(from, published) {
+		if !subjects.Overlap(from, published) {
 			continue
 		}
 		for _, to := range destinations {

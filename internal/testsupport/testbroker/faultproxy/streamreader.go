@@ -120,7 +120,7 @@ func putBounded[K comparable](m map[K][]string, key K, subjects []string) {
 func (c catalog) delivers(id consumerID, wanted string) bool {
 	stored := c.subjects[id.stream]
 	mayStore := len(stored) == 0 || slices.ContainsFunc(stored, func(s string) bool { return subject.Overlap(s, wanted) })
-	return mayStore && slices.ContainsFunc(c.filters[id], func(filter string) bool { return covers(filter, wanted) })
+	return mayStore && slices.ContainsFunc(c.filters[id], func(filter string) bool { return subject.Covers(filter, wanted) })
 }
 
 // describe names a consumer and its filters in a sentence.
