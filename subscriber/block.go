@@ -1,6 +1,7 @@
 package subscriber
 
 import (
+	"hash/maphash"
 	"slices"
 	"sync"
 
@@ -36,7 +37,14 @@ type entry struct {
 	isLarge bool
 
 	isFromSpare bool // only set for a request
+
+	// dataHash is only set for DropRepeats. It must distinguish only messages with the same ID and subject, so 64 bits
+	// are enough.
+	dataHash uint64
 }
+
+// dataSeed is random, so a publisher cannot know which data have the same hash.
+var dataSeed = maphash.MakeSeed()
 
 func (e *entry) len() int { return int(e.subject) + int(e.reply) + int(e.header) + int(e.data) }
 
@@ -90,7 +98,7 @@ func (b *block) release() {
 // add copies a message into the block, since the reader reuses the memory of op. It reports false if the message does
 // not fit; the caller then needs another block. A message larger than a quarter of the block gets its own memory if
 // the free space is too small.
-func (b *block) add(op *wire.Op, isFromSpare bool) bool {
+func (b *block) add(op *wire.Op, isFromSpare, needsHash bool) bool {
 	body := op.Content[:len(op.Content)-len("\r\n")]
 	e := entry{
 		subject: uint32(len(op.Subject)), reply: uint32(len(op.Reply)),
@@ -101,6 +109,9 @@ func (b *block) add(op *wire.Op, isFromSpare bool) bool {
 	e.isLarge = n > cap(b.bytes)-len(b.bytes)
 	if len(b.entries) == cap(b.entries) || e.isLarge && n <= cap(b.bytes)/4 {
 		return false
+	}
+	if needsHash && op.HeaderLen > 0 { // without a header, it has no ID
+		e.dataHash = maphash.Bytes(dataSeed, body[op.HeaderLen:])
 	}
 	if e.isLarge {
 		e.pos = uint32(len(b.large))

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"vigil/internal/wire"
 )
 
 func TestRepeats(t *testing.T) {
@@ -71,13 +73,19 @@ func TestRepeatsAgainstAModel(t *testing.T) {
 
 func TestPartsOfASplitMessageAreNoRepeats(t *testing.T) {
 	const generated = "01234567-89ab-8cde-8000-000001234567"
-	r := newRecentIDs(options{dropRepeats: true, maxIDs: 10, idWindow: time.Minute})
+	o := options{dropRepeats: true, maxIDs: 10, idWindow: time.Hour, maxMessages: 1}
+	q := newMsgQueue(o)
 	for _, step := range []struct {
 		id, data string
 		want     bool
 	}{{generated, "a", false}, {generated, "b", false}, {generated, "a", true}, {"7", "a", false}, {"7", "b", true}} {
-		key := r.keyOf([]byte(step.id), []byte("items"), []byte(step.data))
-		isRepeat := r.checkAndAdd(key, time.Time{})
+		header := "NATS/1.0\r\nNats-Msg-Id: " + step.id + "\r\n\r\n"
+		s := &Subscription{subscriber: new(Subscriber), opts: o}
+		s.collect(&wire.Op{Subject: []byte("items"), HeaderLen: len(header), Content: []byte(header + step.data + "\r\n")}, false)
+		b := s.readBatch.blocks[0]
+		_, _, _, data := b.parts(0)
+		clear(data) // with Durable, the handler can change the data before the ID is added
+		isRepeat := q.checkAndAddID(b, 0)
 		if isRepeat != step.want {
 			t.Errorf("%+v: got %v", step, isRepeat)
 		}
