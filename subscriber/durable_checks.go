@@ -34,8 +34,7 @@ func (c *streamChecks) reclaimLost(ctx context.Context) {
 func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller) {
 	r := c.replay
 	r.mu.Lock()
-	lacksSome := r.cursor.catchUp.phase == awaitsBacklog || r.cursor.missing.size > 0
-	isWaiting := lacksSome && len(r.cursor.unacked.unhandled) == 0
+	isWaiting := r.cursor.lacksSome() && len(r.cursor.unacked.unhandled) == 0
 	r.mu.Unlock()
 	if !r.opts.isDurable || !isWaiting {
 		return
@@ -53,6 +52,37 @@ func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller)
 		r.cursor.endBacklog(now)
 		signal(r.wake)
 	}
+}
+
+// ackPurged ends the deliveries of messages that the stream lists as deleted. The ledger then reports
+// them as if the server had ended them.
+func (c *streamChecks) ackPurged(ctx context.Context, caller jsclient.Caller) {
+	r := c.replay
+	r.mu.Lock()
+	isOwn := r.opts.isDurable && !r.prefetch.isForeign
+	isDue := c.purge.take(&r.cursor, r.obstacle != nil, time.Now())
+	r.mu.Unlock()
+	if !isOwn || !isDue {
+		return
+	}
+	caller.IsOptional = true
+	caller.IsQuiet = true
+	consumer, err := r.source.DurableInfo(ctx, caller, r.StreamName())
+	if err != nil || consumer.Unacked == 0 {
+		return
+	}
+	stream, err := r.source.StreamInfo(ctx, caller, r.StreamName())
+	if err != nil || stream.State.Holes() == 0 || stream.State.Holes() > maxPurgedHoles {
+		return
+	}
+	stream, err = r.source.StreamHoles(ctx, caller, r.StreamName())
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	acks := r.cursor.purgedAcks(consumer, stream)
+	r.mu.Unlock()
+	_ = r.api.PublishAll(ackDone, acks...) // the next check repeats it
 }
 
 // earlyCheck returns a channel that fires when adjustPrefetch is due before the first regular check,

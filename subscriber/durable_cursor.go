@@ -92,6 +92,9 @@ func (c *cursor) takeNaks() []string {
 // dropNaks is called if another program may have the messages that we have released.
 func (c *cursor) dropNaks() { c.unacked.toNak = nil }
 
+// lacksSome reports whether the reader waits for its backlog, or for missing deliveries.
+func (c *cursor) lacksSome() bool { return c.catchUp.phase == awaitsBacklog || c.missing.size > 0 }
+
 // recordMissing is called before the position moves over deliveries that did not reach us. If acks
 // remove messages, the stream cannot show whether one of those was lost.
 func (c *cursor) recordMissing(to uint64) {

@@ -293,3 +293,46 @@ func TestEarlyMessageDoesNotEndTheCatchUp(t *testing.T) {
 		})
 	}
 }
+
+// An earlier run has fetched the messages 1 to 5, and has acked the first. nats-server 2.10 keeps the purged ones as unacked.
+func TestDurableContinuesAfterAPurge(t *testing.T) {
+	testenv.NeedAll(t)
+	for name, tc := range map[string]struct {
+		subjects string
+		want     []uint64
+	}{
+		"in the middle": {"aabaa", []uint64{2, 4, 5, 6}},
+		"several":       {"ababa", []uint64{3, 5, 6}},
+		"the last":      {"aaaab", []uint64{2, 3, 4, 6}},
+		"all":           {"abbbb", []uint64{6}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			keepers(t, func(t *testing.T, keep keeper) {
+				b := startStreaming(t, keep)
+				b.add(t, "S", nil, "s.*")
+				b.addConsumer(t, map[string]any{"filter_subject": "s.*", "ack_wait": 5 * time.Second, "max_ack_pending": 256})
+				for _, token := range tc.subjects {
+					b.store(t, "s."+string(token), 0, 1)
+				}
+				earlier := connect(t, b.url, subscriber.Config{})
+				taken := mustSubscribe(t, earlier, "taken")
+				flush(t, earlier)
+				testenv.Must(t, b.pub.PublishMsg(within(t), &publisher.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT.S.d", Reply: "taken", Data: []byte("5")}))
+				_, err := b.pub.Request(within(t), take(t, taken, 5)[0].Reply, nil)
+				testenv.Must(t, err)
+				b.api(t, "STREAM.PURGE.S", map[string]string{"filter": "s.b"})
+				r := newCutReader(t, b.url, newDoor().dial)
+				s := replaying(t, r.Subscriber, "s.*", subscriber.Durable("d"))
+				b.store(t, "s.a", 0, 1)
+				for i, m := range take(t, s, len(tc.want)) {
+					if m.Sequence != tc.want[i] {
+						t.Fatalf("got %d, want %d", m.Sequence, tc.want[i])
+					}
+				}
+				if e := r.events.Next(t, subscriber.EventCaughtUp); e.NoneMissed {
+					t.Errorf("the purge is not reported:\n%v", &r.events)
+				}
+			})
+		})
+	}
+}
