@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -100,6 +101,43 @@ func TestSilenceDoesNotCountAsDown(t *testing.T) {
 		s.isDown.Store(true)
 		p.wantFirstLine(t, "-ERR", restartWait, restartWait+search.MaxWaitAtFirst)
 	})
+}
+
+// failingNetwork fails all dials to one address, once err is set.
+type failingNetwork struct {
+	network
+	address string
+	err     atomic.Pointer[error]
+}
+
+func (n *failingNetwork) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if err := n.err.Load(); err != nil && address == n.address {
+		return nil, *err
+	}
+	return n.network.DialContext(ctx, network, address)
+}
+
+// nats.js reconnects only 10 times by default, so the wait decides which outages it survives.
+func TestOnlyRefusalsShortenTheWait(t *testing.T) {
+	for err, wait := range map[error]time.Duration{
+		syscall.ECONNREFUSED:               restartWait,
+		syscall.ECONNRESET:                 restartWait,
+		syscall.EHOSTUNREACH:               lines.MaxSearch,
+		syscall.ENETUNREACH:                lines.MaxSearch,
+		&net.DNSError{Err: "no such host"}: lines.MaxSearch,
+	} {
+		t.Run(err.Error(), func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				n := &failingNetwork{network: memnet.New()}
+				s := startFakeOn(t, n.network, plainInfo, nil)
+				n.address = strings.TrimPrefix(s.url, "nats://")
+				p := start(t, Config{Servers: s.url, network: n})
+				answerPings(s.login(t, p))
+				n.err.Store(&err)
+				p.wantFirstLine(t, "-ERR", wait, wait+search.MaxWaitAtFirst)
+			})
+		})
+	}
 }
 
 func TestOnlyLastingFailuresSlowTheSearch(t *testing.T) {
