@@ -39,6 +39,9 @@ func (p *purgeCheck) take(c *cursor, isStalled bool, now time.Time) bool {
 // purgedAcks returns the ack subjects of the first deleted messages that the consumer may wait for.
 // The server itself ends those before the stream's first message.
 func (c *cursor) purgedAcks(consumer *jsapi.Consumer, s *jsapi.Stream) (subjects []string) {
+	if consumer.Config.AckPolicy != jsapi.AckExplicit {
+		return nil // an operator has replaced the consumer, and an ack may end earlier messages, too
+	}
 	model := c.reclaim.ackSubject // a login may allow only the form that the server uses
 	if !strings.Contains(model, "."+s.Config.Name+"."+consumer.Name+".") {
 		model = jsapi.EmptyAckSubject(s.Config.Name, consumer.Name)

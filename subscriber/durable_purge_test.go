@@ -10,6 +10,7 @@ import (
 
 func TestOnlyDeletedDeliveriesAreAcked(t *testing.T) {
 	consumer := &jsapi.Consumer{Name: "d", Unacked: 3, AckFloor: jsapi.Position{Stream: 4}, Delivered: jsapi.Position{Consumer: 20, Stream: 9}}
+	consumer.Config.AckPolicy = jsapi.AckExplicit
 	var stream jsapi.Stream
 	stream.Config.Name = "S"
 	stream.State.Deleted = []uint64{4, 5, 9, 10}
@@ -24,6 +25,18 @@ func TestOnlyDeletedDeliveriesAreAcked(t *testing.T) {
 		if !slices.Equal(got, []string{prefix + "5.20.0.0", prefix + "9.20.0.0"}) {
 			t.Errorf("after %q: got %v", latest, got)
 		}
+	}
+}
+
+func TestDeletedDeliveryIsNotAckedWithAckPolicyAll(t *testing.T) {
+	consumer := &jsapi.Consumer{Name: "d", Unacked: 3, Delivered: jsapi.Position{Consumer: 3, Stream: 3}}
+	consumer.Config.AckPolicy = "all"
+	var stream jsapi.Stream
+	stream.Config.Name = "S"
+	stream.State.Deleted = []uint64{2}
+	got := new(cursor).purgedAcks(consumer, &stream)
+	if len(got) > 0 {
+		t.Errorf("%v also acks message 1", got)
 	}
 }
 
