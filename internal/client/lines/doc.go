@@ -22,7 +22,7 @@
 //  2. judge chooses between the lines, after a comparison.
 //  3. provideSpare chooses the scope, and searches for a spare line or a candidate.
 //  4. askEarly sends PINGs, and compare compares the lines.
-//  5. endOwn closes or leaves the own line. For a stale line it calls endStale, which first tries
+//  5. endOwn closes the own line. For a stale line it calls endStale, which first tries
 //     the silent server again.
 //  6. replaceOwn promotes the spare line, or searches for one. It runs in place of rules 3 to 5
 //     while a driver that adopts has no own line.

@@ -42,10 +42,8 @@ func (v move) loss() *connection.Loss {
 }
 
 func (m *Machine) mustMove() bool {
-	hasRequestedLeave := !m.cfg.Adopts && m.own.leaveLoss != nil
-	mustLeaveLameDuck := m.facts.Lines[merge.Own].Server.InLameDuck && !hasRequestedLeave
 	isBehind := !m.spare.move.behindSince.IsZero()
-	return mustLeaveLameDuck || isBehind
+	return m.facts.Lines[merge.Own].Server.InLameDuck || isBehind
 }
 
 // judge chooses between the two lines after a comparison.

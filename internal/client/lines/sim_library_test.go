@@ -105,7 +105,7 @@ func (d *libraryDriver) addFacts(f *lines.Facts) {
 	for side, c := range [...]*conn{d.inUse, d.extra} {
 		if c != nil {
 			f.Lines[side] = d.describe(merge.Side(side), c)
-			f.Lines[side].Server.InLameDuck = c.info.InLameDuck && d.isProxy() // the guard leaves that to nats.go
+			f.Lines[side].Server.InLameDuck = false // the server ends the connection
 		}
 	}
 	if c := d.inUse; c != nil && c.stale != nil {
@@ -131,11 +131,7 @@ func (d *libraryDriver) do(a lines.Action) {
 		d.silences[a.Side].set(a.At)
 	case lines.Leave, lines.CloseOwn:
 		loss := a.Loss
-		if a.Kind == lines.Leave && d.isProxy() {
-			c.flush(func() { c.close(loss) })
-		} else {
-			d.after(ms, func() { c.close(loss) })
-		}
+		d.after(ms, func() { c.close(loss) })
 		if a.Kind == lines.Leave {
 			d.tryLast(c.server)
 		}

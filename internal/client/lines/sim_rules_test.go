@@ -185,7 +185,7 @@ func (w *world) expectReaction(i *incident) {
 	case i.is(pause, pauseEndsRoutes):
 		within(2*sec, "not lost", func() bool { return w.lost != nil || h.own != c })
 		within(4*sec+h.facts.PausedWait.Length, "not resumed", hasMoved)
-	case i.is(lameDuck) && (h.config.Adopts || w.script.host == proxy):
+	case i.is(lameDuck) && h.config.Adopts:
 		within(5*sec, "still in lame duck mode", hasMoved)
 	}
 }
