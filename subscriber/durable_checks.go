@@ -59,10 +59,10 @@ func (c *streamChecks) checkBacklog(ctx context.Context, caller jsclient.Caller)
 func (c *streamChecks) ackPurged(ctx context.Context, caller jsclient.Caller) {
 	r := c.replay
 	r.mu.Lock()
-	isOwn := r.opts.isDurable && !r.prefetch.isForeign
+	mayAck := r.opts.isDurable && !r.prefetch.isForeign && !r.health.isEmptyAckRefused
 	isDue := c.purge.take(&r.cursor, r.obstacle != nil, time.Now())
 	r.mu.Unlock()
-	if !isOwn || !isDue {
+	if !mayAck || !isDue {
 		return
 	}
 	caller.IsOptional = true
@@ -75,14 +75,20 @@ func (c *streamChecks) ackPurged(ctx context.Context, caller jsclient.Caller) {
 	if err != nil || stream.State.Holes() == 0 || stream.State.Holes() > maxPurgedHoles {
 		return
 	}
+	// A refused ack would fail the reader, but the empty one does not. Its refusal arrives before the
+	// next answer. A login for nats-server 2.10 allows its form.
+	r.sendEmptyAck()
 	stream, err = r.source.StreamHoles(ctx, caller, r.StreamName())
 	if err != nil {
 		return
 	}
 	r.mu.Lock()
 	acks := r.cursor.purgedAcks(consumer, stream)
+	isRefused := r.health.isEmptyAckRefused
 	r.mu.Unlock()
-	_ = r.api.PublishAll(ackDone, acks...) // the next check repeats it
+	if !isRefused {
+		_ = r.api.PublishAll(ackDone, acks...) // the next check repeats it
+	}
 }
 
 // earlyCheck returns a channel that fires when adjustPrefetch is due before the first regular check,

@@ -336,3 +336,27 @@ func TestDurableContinuesAfterAPurge(t *testing.T) {
 		})
 	}
 }
+
+// The login refuses the ack subjects that the reader makes up, as one for only their newer form does.
+func TestPurgeCheckNeedsNoPermission(t *testing.T) {
+	permissions := &broker.Permissions{Publish: broker.Subjects{Deny: []string{"$JS.ACK.S.d.*.*.*.0.0"}}}
+	cfg := broker.Config{NoAuthUser: "u", Users: []broker.User{{Name: "u", Permissions: permissions}}}
+	onSlowPath(t, cfg, func(t *testing.T, p *slowPath) {
+		p.addConsumer(t, map[string]any{"filter_subject": "a", "ack_wait": 5 * time.Second, "max_ack_pending": 2})
+		p.fillPairs(t, 3, 1)
+		p.api(t, "STREAM.MSG.DELETE.S", map[string]uint64{"seq": 3})
+		held := take(t, p.takeWithoutAck(t, 2), 2)
+		var log passLog
+		r, _ := p.program(t, log.handler(taking(t, 0)), asDurable)
+		for range 6 {
+			time.Sleep(time.Second)
+			for _, m := range held {
+				testenv.Must(t, p.pub.PublishMsg(t.Context(), &publisher.Msg{Subject: m.Reply, Data: []byte("+WPI")}))
+			}
+		}
+		testenv.Must(t, r.Flush(t.Context()))
+		if len(r.events.All(subscriber.EventReplayFailed)) > 0 {
+			t.Error(&r.events)
+		}
+	})
+}

@@ -42,7 +42,7 @@ func (c *cursor) purgedAcks(consumer *jsapi.Consumer, s *jsapi.Stream) (subjects
 	if consumer.Config.AckPolicy != jsapi.AckExplicit {
 		return nil // an operator has replaced the consumer, and an ack may end earlier messages, too
 	}
-	model := c.reclaim.ackSubject // a login may allow only the form that the server uses
+	model := c.reclaim.ackSubject // its newer form also names the domain
 	if !strings.Contains(model, "."+s.Config.Name+"."+consumer.Name+".") {
 		model = jsapi.EmptyAckSubject(s.Config.Name, consumer.Name)
 	}
