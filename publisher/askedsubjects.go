@@ -61,9 +61,9 @@ func (a *askedSubjects) covers(subj string) bool {
 func (a *askedSubjects) addFilter(filter string) { a.filter, a.widenedAt = filter, time.Time{} }
 
 // add records the results of streamFinder.find.
-func (a *askedSubjects) add(isSilent map[string]bool, result error, now time.Time) {
-	for subj := range isSilent {
-		a.exact[subj] = !isSilent[subj] // knownStreams has only some subjects of a silent stream
+func (a *askedSubjects) add(isUnrecorded map[string]bool, result error, now time.Time) {
+	for subj := range isUnrecorded {
+		a.exact[subj] = !isUnrecorded[subj] // knownStreams has only some subjects of a silent stream
 	}
 	switch result {
 	case errLookupFailed:

@@ -72,11 +72,11 @@ func (t *msgTracker) nextLookup() (subjects []string) {
 	return sortedSet(subjects)
 }
 
-// lookupDone is called when asked has a new result. isSilent is from streamFinder.find, or nil.
-func (t *msgTracker) lookupDone(isSilent map[string]bool, now time.Time) {
+// lookupDone is called when asked has a new result. isUnrecorded is from streamFinder.find, or nil.
+func (t *msgTracker) lookupDone(isUnrecorded map[string]bool, now time.Time) {
 	for _, m := range t.sent {
 		if m.awaitsLookup {
-			m.hasStream = isSilent[m.subject] && !t.streams.holds(m.subject)
+			m.hasStream = isUnrecorded[m.subject] && !t.streams.holds(m.subject)
 			t.confirm(m, now)
 		}
 	}

@@ -32,15 +32,15 @@ func (c *receiverCheck) startLookup() {
 }
 
 func (c *receiverCheck) lookUpEach(subjects []string) {
-	isSilent, err := c.finder.find(subjects, c.needsLookup)
+	isUnrecorded, err := c.finder.find(subjects, c.needsLookup)
 	if err == errLookupEnded {
 		_ = c.p.client.Barrier(context.Background()) // waits for the next connection, or until the client closes
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.expireLookups()
-	c.tracker.asked.add(isSilent, err, now)
-	c.tracker.lookupDone(isSilent, now)
+	c.tracker.asked.add(isUnrecorded, err, now)
+	c.tracker.lookupDone(isUnrecorded, now)
 	c.wakeUp()
 }
 

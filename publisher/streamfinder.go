@@ -45,19 +45,23 @@ func (f *streamFinder) lookup() streamLookup {
 	return streamLookup{f.p, quickLookupTimeout, f.inbox} // a subscriber to ">" prevents the status "no responders"
 }
 
-// find looks up each subject. isSilent has those with an answer, and is true for the subjects of silent streams. The error
-// applies to the others. It is errNoAPI, errLookupFailed, or errLookupEnded. Calls must not overlap.
+// find looks up subjects. isUnrecorded has those with an answer. It is true if a silent stream holds the subject, and
+// knownStreams has no space for it. The error applies to the others. It is errNoAPI, errLookupFailed, or errLookupEnded.
+// Calls must not overlap.
 //
 // In a cluster, find outlasts an election. It does not wait longer, and only once in an outage: messages to plain
 // subscribers must not depend on JetStream.
-func (f *streamFinder) find(subjects []string, isNeeded func() bool) (isSilent map[string]bool, err error) {
-	isSilent = make(map[string]bool)
+func (f *streamFinder) find(subjects []string, isNeeded func() bool) (isUnrecorded map[string]bool, err error) {
+	if !f.hasAnswered { // a server logs each forbidden request, and a subscriber to ">" gets each one
+		subjects = subjects[:1]
+	}
+	isUnrecorded = make(map[string]bool)
 	cl, began := f.p.client, time.Now()
 	for attempt := 0; ; attempt++ {
-		err := f.tryEach(subjects, isSilent)
+		err := f.tryEach(subjects, isUnrecorded)
 		refusal, isRefusal := errors.AsType[*jsapi.Error](err)
 		_, isInterrupted := errors.AsType[*InterruptedError](err)
-		f.hasAnswered = f.hasAnswered || isRefusal || len(isSilent) > 0
+		f.hasAnswered = f.hasAnswered || isRefusal || len(isUnrecorded) > 0
 		isAway := isRefusal && jsapi.IsTemporary(refusal) || errors.Is(err, client.ErrOverdue) && cl.HasJetStream()
 		isLast := f.hasGivenUp || !cl.HasPeers() || time.Since(began) >= jsapi.ElectionTimeout
 		switch {
@@ -66,23 +70,23 @@ func (f *streamFinder) find(subjects []string, isNeeded func() bool) (isSilent m
 				cl.JetStreamBack()
 			}
 			f.hasGivenUp = false
-			return isSilent, nil
+			return isUnrecorded, nil
 		case isInterrupted || errors.Is(err, client.ErrReplaced) || cl.Err() != nil:
-			return isSilent, errLookupEnded
+			return isUnrecorded, errLookupEnded
 		case errors.Is(err, ErrNoResponders) && cl.HasJetStream(): // it may be starting
-			return isSilent, errLookupFailed
+			return isUnrecorded, errLookupFailed
 		case !isAway:
-			return isSilent, errNoAPI
+			return isUnrecorded, errNoAPI
 		case !isNeeded():
-			return isSilent, errLookupEnded
+			return isUnrecorded, errLookupEnded
 		case f.hasGivenUp && !f.hasAnswered: // nats-server never answers an account with leaf nodes and no JetStream
-			return isSilent, errNoAPI
+			return isUnrecorded, errNoAPI
 		case f.hasGivenUp:
-			return isSilent, errLookupFailed
+			return isUnrecorded, errLookupFailed
 		case isLast:
 			f.hasGivenUp = true
 			cl.EmitOpen(Event{Kind: EventStoreDelayed, At: time.Now(), Subject: subjects[0], Err: errLookupFailed})
-			return isSilent, errLookupFailed
+			return isUnrecorded, errLookupFailed
 		}
 		if time.Since(began) >= compareNamesAfter {
 			cl.JetStreamAway(f.p.domain.Address(jsapi.StreamNames), namesRequest(subjects[0], 0), jsapi.ServedSince(began))
@@ -95,9 +99,9 @@ func (f *streamFinder) find(subjects []string, isNeeded func() bool) (isSilent m
 	}
 }
 
-// tryEach makes one attempt for find, and adds the answers to isSilent.
-func (f *streamFinder) tryEach(subjects []string, isSilent map[string]bool) error {
-	var mu sync.Mutex // guards isSilent
+// tryEach makes one attempt for find, and adds the answers to isUnrecorded.
+func (f *streamFinder) tryEach(subjects []string, isUnrecorded map[string]bool) error {
+	var mu sync.Mutex // guards isUnrecorded
 	return inBatches(subjects, func(subject string) error {
 		err := f.lookup().find(context.Background(), subject)
 		if err != nil && err != errNotListed && err != errNoStreamAnswer {
@@ -105,7 +109,7 @@ func (f *streamFinder) tryEach(subjects []string, isSilent map[string]bool) erro
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		isSilent[subject] = err == errNoStreamAnswer
+		isUnrecorded[subject] = err == errNoStreamAnswer && !f.p.streams.holds(subject)
 		return nil
 	})
 }

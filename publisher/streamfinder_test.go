@@ -209,3 +209,38 @@ func TestMessageWaitsOnlyForItsOwnStream(t *testing.T) {
 		})
 	}
 }
+
+// A subscriber to ">" gets each request, and a server logs each one that it forbids.
+func TestMissingAPIGetsNoRequestPerSubject(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		var requests atomic.Int64
+		serve(t, b, jsapi.StreamNames, func(*subscriber.Msg) { requests.Add(1) })
+		serve(t, b, "ticks.*", func(*subscriber.Msg) {})
+		pub := connectTo(t, b, publisher.Config{NeedReceiver: true})
+		b.Latency(t, 10*time.Millisecond)
+		for n := range 100 {
+			testenv.Must(t, pub.Publish(t.Context(), fmt.Sprint("ticks.", n), nil))
+		}
+		testenv.Must(t, pub.Close())
+		if requests.Load() > 2 {
+			t.Errorf("%d requests, want at most one for the wildcard and one for a subject", requests.Load())
+		}
+	})
+}
+
+func TestSlowStreamWithoutAcksDelaysOnlyTheFirstMessage(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		answerLater(t, b, jsapi.StreamNames, inTurn(0, ordersNames))
+		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(700*time.Millisecond, `{"config":{"subjects":["orders.>"],"no_ack":true}}`))
+		serve(t, b, "orders.new", func(*subscriber.Msg) {})
+		pub := connectTo(t, b, publisher.Config{NeedReceiver: true})
+		testenv.Must(t, pub.PublishSync(t.Context(), "orders.new", nil))
+		began := time.Now()
+		testenv.Must(t, pub.PublishSync(t.Context(), "orders.new", nil))
+		if took := time.Since(began); took > 100*time.Millisecond {
+			t.Errorf("the second message took %v", took)
+		}
+	})
+}
