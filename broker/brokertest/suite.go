@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -24,7 +23,7 @@ type Client struct {
 	Start func(t testing.TB, url, subject string, got func(data []byte)) (stop func())
 
 	// Notice is the longest time that the client may need to detect a silent broker. 0 means that it
-	// need not detect it: the fault then ends at once.
+	// need not detect it: the fault then ends at once, and does not count as survived.
 	Notice time.Duration
 
 	// Back is the longest time that the client may need, after the end of the fault, to get messages
@@ -145,10 +144,31 @@ func blackHole(d Direction) func(testing.TB, *Broker, Bound) func() {
 	}
 }
 
+// The results in the table.
+const (
+	survived = "ok"
+	partly   = "partly" // the client did not have to detect a silent fault
+	skipped  = "skip"
+	failed   = "FAIL"
+)
+
+// result returns the result of a subtest that has ended.
+func (tr *trial) result(t testing.TB, c Client) string {
+	switch {
+	case t.Failed():
+		return failed
+	case t.Skipped():
+		return skipped
+	case tr.silent && c.Notice <= 0:
+		return partly
+	}
+	return survived
+}
+
 // outcome is one line of the result table.
 type outcome struct {
 	name    string
-	passed  bool
+	result  string
 	noticed time.Duration // from the fault until the client closed its connection; 0 if unknown
 	back    time.Duration // from the fault until the client had its subscription again
 }
@@ -164,12 +184,12 @@ func Suite(t *testing.T, c Client) {
 			t.Run(trial.name, func(t *testing.T) {
 				t.Parallel()
 				o := outcome{name: trial.name}
-				defer func() {
+				t.Cleanup(func() { // runs after the client's stop, which can fail, too
 					mu.Lock()
 					defer mu.Unlock()
-					o.passed = !t.Failed()
+					o.result = trial.result(t, c)
 					table = append(table, o)
-				}()
+				})
 				trial.run(t, c, &o)
 			})
 		}
@@ -259,16 +279,16 @@ func writeTable(table []outcome) string {
 	slices.SortFunc(table, func(a, b outcome) int { return order(a) - order(b) })
 	var text strings.Builder
 	fmt.Fprintf(&text, "%-33s %-6s %9s %9s\n", "fault", "result", "noticed", "back")
-	passed := 0
+	count := make(map[string]int)
 	for _, o := range table {
-		result := "FAIL"
-		if o.passed {
-			result = "ok"
-			passed++
-		}
-		fmt.Fprintf(&text, "%-33s %-6s %9s %9s\n", o.name, result, formatDuration(o.noticed), formatDuration(o.back))
+		count[o.result]++
+		fmt.Fprintf(&text, "%-33s %-6s %9s %9s\n", o.name, o.result, formatDuration(o.noticed), formatDuration(o.back))
 	}
-	return text.String() + strconv.Itoa(passed) + " of " + strconv.Itoa(len(trials)) + " survived"
+	fmt.Fprintf(&text, "%d of %d survived", count[survived], len(trials))
+	if count[partly] > 0 {
+		fmt.Fprintf(&text, ", %d partly tested: set Client.Notice to test that the client detects a silent broker", count[partly])
+	}
+	return text.String()
 }
 
 func formatDuration(d time.Duration) string {

@@ -57,7 +57,7 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// suiteEnv makes TestFailingSuite run the suite that must fail. Its value is the timeout.
+// suiteEnv makes a child process run the suite. For TestFailingSuite, its value is the timeout.
 const suiteEnv = "VIGIL_BROKERTEST_SUITE"
 
 // The suite fails for a client that never reconnects.
@@ -101,5 +101,25 @@ func TestFailingSuite(t *testing.T) {
 	}
 	if kept != 12 {
 		t.Errorf("got %d files, want one for each failure", kept)
+	}
+}
+
+func TestSuiteCountsOnlyWhatItHasTested(t *testing.T) {
+	if os.Getenv(suiteEnv) != "" {
+		brokertest.Suite(t, brokertest.Client{Start: natsClient(nats.Timeout(testTimeout)), Broker: func(t testing.TB) *brokertest.Broker {
+			if strings.HasSuffix(t.Name(), "kill") {
+				t.Skip("this broker cannot be killed")
+			}
+			return brokertest.Start(t)
+		}})
+		return
+	}
+	t.Parallel()
+	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$/faults/^(kill|freeze|latency)$", "-test.v", "-test.timeout=5m")
+	cmd.Env = append(os.Environ(), suiteEnv+"=1")
+	out, err := cmd.CombinedOutput()
+	want := regexp.MustCompile(`(?s)kill +skip.*freeze +partly.*latency +ok.* 1 of 15 survived, 1 partly tested: set Client.Notice`)
+	if err != nil || !want.Match(out) {
+		t.Errorf("got the error %v, and want %s in:\n%s", err, want, out)
 	}
 }
