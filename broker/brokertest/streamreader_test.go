@@ -1,7 +1,10 @@
 package brokertest_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"testing"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -159,6 +163,56 @@ func TestPullRequestsWithoutEffectDoNotCount(t *testing.T) {
 
 		nc.Close()
 		wantNone("waited")
+	})
+}
+
+func TestReaderOfALostConsumerDoesNotCount(t *testing.T) {
+	t.Parallel()
+	eachWithOrders(t, false, func(t *testing.T, b *brokertest.Broker) {
+		const pull = "$JS.API.CONSUMER.MSG.NEXT.ORDERS.billing"
+		nc := connectApp(t, b, "reader")
+		js := apiOf(t, nc, "")
+		for range 2 { // the reader counts again with the new consumer
+			createConsumer(t, js, natsjs.ConsumerConfig{Durable: "billing"})
+			testenv.Must(t, nc.PublishRequest(pull, nats.NewInbox(), nil))
+			b.AwaitSubscribers(t, "orders.>", 1)
+
+			testenv.Must(t, js.DeleteConsumer(t.Context(), "ORDERS", "billing"))
+			wantNoResponders(t, nc, pull)
+			wantTooFew(t, b, "reader", "orders.>", 1, "the broker has refused it: status 503")
+		}
+	})
+}
+
+func wantNoResponders(t *testing.T, nc *nats.Conn, subject string) {
+	t.Helper()
+	if _, err := nc.Request(subject, nil, testTimeout); !errors.Is(err, nats.ErrNoResponders) {
+		t.Fatalf("request to %s: got %v, want no responders", subject, err)
+	}
+}
+
+// Status 503 arrives after the PONG that checks the request, and the reader repeats its request at once.
+func TestLateStatusRefusesAPullRequest(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const pull = "far.CONSUMER.MSG.NEXT.ORDERS.billing"
+		b := brokertest.Start(t)
+		reader, api := connectInMemory(t, b), connectInMemory(t, b)
+		inbox := nats.NewInbox()
+		testenv.MustGet[*nats.Subscription](t)(reader.Subscribe(inbox, func(*nats.Msg) { _ = reader.PublishRequest(pull, inbox, nil) }))
+		testenv.Must(t, reader.Flush())
+		raw := testenv.MustGet[net.Conn](t)(b.InProcessConn())
+		defer raw.Close()
+		go io.Copy(io.Discard, raw) // ends with raw
+		fmt.Fprint(raw, "CONNECT {\"headers\":true}\r\n")
+		testenv.MustGet[*nats.Subscription](t)(api.Subscribe(pull, func(*nats.Msg) {
+			time.AfterFunc(7*time.Millisecond, func() { fmt.Fprintf(raw, "HPUB %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", inbox) })
+		}))
+		const info = `{"type":"io.nats.jetstream.api.v1.consumer_info_response","stream_name":"ORDERS","name":"billing"}`
+		testenv.Must(t, api.Publish(inbox, []byte(info)))
+
+		wantFailure(t, "consumer billing of stream ORDERS without a filter", func(t testing.TB) {
+			b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(200*time.Millisecond))
+		})
 	})
 }
 

@@ -144,30 +144,41 @@ type pulls struct {
 
 // add records a published message. It returns the request if the broker's answer must be checked: for the first
 // pull request to a consumer, and after a refused one. Otherwise it returns nil.
-func (p *pulls) add(subj string) *subscription {
+func (p *pulls) add(subj, reply string) *subscription {
 	id, isPull := consumerOfPull(subj)
 	if !isPull || len(p.byConsumer) == recordSubs {
 		return nil
 	}
 	if earlier := p.byConsumer[id]; earlier != nil && earlier.mayBeInEffect() {
+		earlier.reply = reply
 		return nil
 	}
 	if p.byConsumer == nil {
 		p.byConsumer = make(map[consumerID]*subscription)
 	}
-	request := &subscription{subject: subj, isPull: true}
+	request := &subscription{subject: subj, isPull: true, reply: reply}
 	p.byConsumer[id] = request
 	return request
 }
 
-// cover reports whether the broker has accepted a request to a consumer that delivers the messages to wanted.
-func (p *pulls) cover(known catalog, wanted string) bool {
-	for id, request := range p.byConsumer {
-		if request.inEffect() && known.delivers(id, wanted) {
-			return true
+// refuse records that the broker has sent status 503 to a reply subject.
+func (p *pulls) refuse(reply string) {
+	for _, request := range p.byConsumer {
+		if request.reply == reply {
+			request.refusal = "status 503, so the consumer or its stream may be gone"
 		}
 	}
-	return false
+}
+
+// covering returns the oldest accepted request to a consumer that delivers the messages to wanted, or nil.
+func (p *pulls) covering(known catalog, wanted string) (oldest *subscription) {
+	for id, request := range p.byConsumer {
+		isOlder := oldest == nil || request.accepted.Before(oldest.accepted)
+		if isOlder && request.inEffect() && known.delivers(id, wanted) {
+			oldest = request
+		}
+	}
+	return oldest
 }
 
 // text names the consumers, as the end of a sentence. It returns "" if there are none.

@@ -30,7 +30,9 @@ func TestTap(t *testing.T) {
 			[]string{`CONNECT {"pass":"***","user":"u"}`, "SUB a.> q 1", "UNSUB 1 5", `PUB a r 2 "hi"`, "PING"}},
 		"broker": {wire.FromBroker, "INFO {}\r\nMSG a 1 2\r\nhi\r\n-ERR 'Stale Connection'\r\n",
 			[]string{"INFO {}", `MSG a 1 2 "hi"`, "-ERR 'Stale Connection'"}},
-		"header":  {wire.FromClient, "HPUB a 12 14\r\nNATS/1.0\r\n\r\nhi\r\n", []string{`HPUB a 14 "hi"`}},
+		"header": {wire.FromClient, "HPUB a 12 14\r\nNATS/1.0\r\n\r\nhi\r\n", []string{`HPUB a 14 "hi"`}},
+		"status": {wire.FromBroker, "HMSG a 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\nHMSG a 1 326 328\r\nNATS/1.0 409 Gone\r\nk: " + long + "\r\n\r\nhi\r\n",
+			[]string{`HMSG a 1 16 "" status 503`, `HMSG a 1 328 "hi" status 409 "Gone"`}},
 		"long":    {wire.FromClient, "SUB " + long + " 1\r\n", []string{"SUB " + long[:maxOpText-4] + "…"}},
 		"preview": {wire.FromClient, "PUB a 40\r\n" + strings.Repeat("\x00", 40) + "\r\n", []string{`PUB a 40 "` + strings.Repeat(`\x00`, 32) + `"…`}},
 		"json":    {wire.FromClient, "CONNECT {broken\r\n", []string{"CONNECT (unreadable)"}},
@@ -295,5 +297,20 @@ func TestMessagesAreMatched(t *testing.T) {
 	}
 	if got := m.missed("c"); len(got) != len(m.list)-1 {
 		t.Errorf("%d of %d are missed", len(got), len(m.list))
+	}
+}
+
+func TestExcerptOutlastsAHeartbeat(t *testing.T) {
+	var lines transcript
+	for i := range 20 {
+		lines.add(line{to: ToBroker, kind: wire.Sub, text: fmt.Sprint(i)})
+	}
+	for range 2 * recordTail {
+		lines.add(line{to: ToBroker, kind: wire.Ping, text: "PING"})
+		lines.add(line{to: FromBroker, kind: wire.Pong, text: "PONG"})
+	}
+	got := strings.Join(strings.Fields(lines.excerpt(func(time.Time) string { return "" })), " ")
+	if want := "> 14 > 15 > 16 > 17 > 18 > 19 > PING < PONG"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -21,7 +21,8 @@ const (
 // transcript has the first and the last operations of a connection.
 type transcript struct {
 	head, tail []line
-	omitted    int // number of lines that were dropped between head and tail
+	omitted    int    // number of lines that were dropped between head and tail
+	brief      []line // for excerpt
 }
 
 // line is a line of a transcript: an operation, or several equal ones in a row.
@@ -33,14 +34,23 @@ type line struct {
 	times int // how often the operation was repeated in a row, at least 1
 }
 
+// repeats reports whether l is the same operation as the last of lines.
+func (l line) repeats(lines []line) bool {
+	n := len(lines)
+	return n > 0 && lines[n-1].to == l.to && lines[n-1].text == l.text
+}
+
+func (l line) isHeartbeat() bool { return l.kind == wire.Ping || l.kind == wire.Pong }
+
 // add adds a line to the transcript. If l repeats the last line, only the count is increased.
 func (t *transcript) add(l line) {
+	t.addToBrief(l)
 	last := t.tail
 	if len(last) == 0 {
 		last = t.head
 	}
-	if n := len(last); n > 0 && last[n-1].to == l.to && last[n-1].text == l.text {
-		last[n-1].times++
+	if l.repeats(last) {
+		last[len(last)-1].times++
 		return
 	}
 	switch {
@@ -55,6 +65,22 @@ func (t *transcript) add(l line) {
 	}
 }
 
+// addToBrief keeps the last operations except INFO and CONNECT. It drops PINGs and PONGs first, because they would soon
+// replace all others. The last two lines always stay: they show whether the heartbeat works.
+func (t *transcript) addToBrief(l line) {
+	switch {
+	case l.kind == wire.Info, l.kind == wire.Connect:
+	case l.repeats(t.brief):
+		t.brief[len(t.brief)-1].times++
+	default:
+		t.brief = append(t.brief, l)
+	}
+	if len(t.brief) > briefLines {
+		i := max(0, slices.IndexFunc(t.brief[:len(t.brief)-2], line.isHeartbeat))
+		t.brief = slices.Delete(t.brief, i, i+1)
+	}
+}
+
 // text returns all lines. formatTime formats their times.
 func (t *transcript) text(formatTime func(time.Time) string) string {
 	var b strings.Builder
@@ -66,16 +92,13 @@ func (t *transcript) text(formatTime func(time.Time) string) string {
 	return b.String()
 }
 
-// excerpt returns the last operations except INFO and CONNECT, each shortened to briefWidth. formatTime
-// formats their times.
+// excerpt returns the last operations, each shortened to briefWidth. formatTime formats their times.
 func (t *transcript) excerpt(formatTime func(time.Time) string) string {
-	last := slices.DeleteFunc(slices.Concat(t.head, t.tail), func(l line) bool { return l.kind == wire.Info || l.kind == wire.Connect })
-	last = last[max(0, len(last)-briefLines):]
-	if len(last) == 0 {
+	if len(t.brief) == 0 {
 		return "           nothing\n"
 	}
 	var b strings.Builder
-	writeLines(&b, last, briefWidth, formatTime)
+	writeLines(&b, t.brief, briefWidth, formatTime)
 	return b.String()
 }
 
