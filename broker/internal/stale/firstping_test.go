@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // nats.go fails to connect if a PING arrives before the first PONG.
@@ -18,4 +19,14 @@ func TestFirstPingWaitsAfterAStall(t *testing.T) {
 	if d := p.check(p.due, s); !d.ping {
 		t.Error("the first PING does not follow")
 	}
+}
+
+func TestFirstPingIsLeftToAHeartbeatThatIsAlmostDue(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := connect(t, heartbeat.Config{Idle: 2500 * ms, Interval: 2 * time.Second, Probes: 2}, unknownTCP)
+		c.closesAfter(t, NoAnswer, 6500*ms, 6500*ms+idleSlack)
+		if n := c.pings.Load(); n != 2 {
+			t.Errorf("got %d PINGs, want the 2 of the heartbeat", n)
+		}
+	})
 }

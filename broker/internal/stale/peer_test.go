@@ -50,3 +50,19 @@ func TestPeerCheckWithUnreadData(t *testing.T) {
 		}
 	}
 }
+
+// The peer answers a PING on an idle connection. The next PING waits for 10 s after other output.
+func TestPeerCheckCountsProgressBeforeEachPing(t *testing.T) {
+	start := time.Unix(1e9, 0)
+	check := NewPeerCheck(2*time.Second, start)
+	action, now := check.Step(start.Add(900*ms), PeerActivity{LastRead: start})
+	if action != heartbeat.Probe {
+		t.Fatalf("got %v, want a PING", action)
+	}
+	for answered := now; now.Sub(answered) < 10*time.Second; {
+		action, now = check.Step(now, PeerActivity{LastRead: answered, Acked: now.Sub(answered).Milliseconds(), Queued: 10_000})
+		if action == heartbeat.Dead {
+			t.Fatalf("stale %v after the answer", now.Sub(answered))
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package stale
+
+import (
+	"testing"
+	"time"
+
+	"vigil/internal/failover"
+	"vigil/internal/testsupport/testenv/virtualtime"
+)
+
+func TestGoneHostIsFoundDespiteMoreMessages(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, acksUntil(0))
+		c.Attend()
+		time.Sleep(time.Second)
+		c.Attend()
+		c.closesAfter(t, HostGone, 0, time.Second)
+		if !c.IsSuspect() {
+			t.Error("queue groups do not avoid the closed client")
+		}
+	})
+}
+
+// The usual heartbeat sends no PING in this time, so only those of the hostCheck can show the power loss.
+func TestBusyClientLosesPower(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, acksUntil(5*time.Second))
+		c.Attend()
+		c.closesAfter(t, HostGone, 5*time.Second, 7*time.Second)
+	})
+}
+
+func TestAcksWithoutProgressAreNoSignOfLife(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, func(*fakeConn) failover.TCP {
+			return failover.TCP{Known: true, Acked: 100, Unacked: 1, Backoff: 1, SinceAck: 300 * ms}
+		})
+		c.Attend()
+		c.closesAfter(t, HostGone, time.Second, 2*time.Second)
+	})
+}
