@@ -36,7 +36,9 @@ func TestExamples(t *testing.T) {
 
 	t.Run("incident", func(t *testing.T) {
 		out, err := exec.CommandContext(ctx, filepath.Join(dir, "incident")).CombinedOutput()
-		want := regexp.MustCompile(`received: order 1\n.* crash: .*\n.* lost: .*stale connection.*\n.* restart: .*\n.* resumed: .*may be missing.*\n.* received: order 2\n`)
+		want := regexp.MustCompile(`Vigil: +connected, has received order 1\n.* nats.go: connected, has received order 1\n` +
+			`.* crash: .*\n.* lost: .*stale connection.*\n.* restart: .*\n.* resumed: .*may be missing.*\n.* publish: order 2\n` +
+			`.* Vigil: +connected, has received order 2\n.* nats.go: connected, but has NOT received order 2.*\n$`)
 		if err != nil || !want.Match(out) {
 			t.Errorf("%v\n%s", err, out)
 		}
