@@ -3,16 +3,22 @@
 // client, in this process or in another one:
 //
 //	func TestOrdersSurviveABrokerCrash(t *testing.T) {
-//		b := brokertest.Start(t)                           // on any free port; stopped with the test
-//		orders := startMyApp(t, b.URL())                   // your program, with any NATS client
-//		b.AwaitSubscribers(t, "orders.>", 1)               // wait until it has subscribed
+//		b := brokertest.Start(t)        // or natstest.Start(t), for a real nats-server
+//		orders := subscribe(t, b.URL()) // your code; it returns a channel
+//		soon := brokertest.Within(20 * time.Second)
+//		b.AwaitSubscribers(t, "orders.>", 1, soon)
 //
-//		b.Crash(t)                                         // the broker vanishes; no connection is closed
-//		b.AwaitStale(t, brokertest.Within(30*time.Second)) // the client must detect it by itself
-//		b.Restart(t)                                       // same address; old connections are reset
-//		b.AwaitReconnect(t, brokertest.Within(30*time.Second))
+//		b.Crash(t)            // the broker vanishes without a FIN
+//		b.AwaitStale(t, soon) // the subscriber must notice by itself
+//		b.Restart(t)
+//		b.AwaitReconnect(t, soon)
 //
-//		b.Publish(t, "orders.1", []byte("3 apples"))       // now the client must receive this message
+//		b.Publish(t, "orders.new", []byte("3 apples"))
+//		select {
+//		case <-orders:
+//		case <-time.After(20 * time.Second):
+//			t.Fatal("the subscriber has reconnected, but receives nothing")
+//		}
 //	}
 //
 // This needs no container, no privilege and no fixed port. Tests may run in parallel, and a test may
@@ -60,8 +66,11 @@
 //	AwaitIdle           no more messages are sent
 //
 // AwaitStale and AwaitReconnect wait for all clients that were connected when the fault
-// began. With [By] they wait only for the clients with one name. [Within] sets a timeout. In a
-// cluster, each wait sees the clients of all servers.
+// began. With [By] they wait only for the clients with one name. In a cluster, each wait sees the
+// clients of all servers.
+//
+// Limit each wait with [Within]. Otherwise it lasts until the test's deadline, and a client that needs
+// minutes passes. End the test with a message that must arrive: a client can be subscribed and read nothing.
 //
 // A wait that fails names the clients that are missing, and shows the latest events:
 //
@@ -96,7 +105,11 @@
 //		nc, err := nats.Connect("", nats.InProcessServer(b)) // Vigil's clients: Config.Dial = b.Dial
 //		…
 //		b.Crash(t)
-//		b.AwaitStale(t)
+//		b.AwaitStale(t, soon)
+//		time.Sleep(5 * time.Minute) // nats.go gives up meanwhile, unless it has MaxReconnects(-1)
+//		b.Restart(t)
+//		b.AwaitReconnect(t, soon)
+//		… // publish a message that must arrive, as above
 //	})
 //
 // A bubble has no sockets, so the client must run in this process and be created in the bubble.

@@ -40,15 +40,21 @@ func ExampleStart() {
 		if _, err := nc.Subscribe("orders.>", func(m *nats.Msg) { got <- string(m.Data) }); err != nil {
 			t.Fatalf("%v", err)
 		}
-		b.AwaitSubscribers(t, "orders.>", 1)
+		soon := brokertest.Within(20 * time.Second)
+		b.AwaitSubscribers(t, "orders.>", 1, soon)
 
 		b.Crash(t)
-		b.AwaitStale(t)
+		b.AwaitStale(t, soon)
 		b.Restart(t)
-		r := b.AwaitReconnect(t, brokertest.Within(time.Minute))
+		r := b.AwaitReconnect(t, soon)
 		fmt.Println(r.Noticed > 0, r.Back > r.Noticed)
 		b.Publish(t, "orders.1", []byte("hello again"))
-		fmt.Println(<-got)
+		select {
+		case order := <-got:
+			fmt.Println(order)
+		case <-time.After(20 * time.Second):
+			t.Fatalf("the client has reconnected, but receives nothing")
+		}
 	})
 	// Output:
 	// true true
@@ -65,10 +71,11 @@ func ExampleBroker_Missed() {
 		if err != nil {
 			t.Fatalf("%v", err)
 		}
-		b.AwaitSubscribers(t, "orders.>", 1, brokertest.By("app"))
+		soon := brokertest.Within(20 * time.Second)
+		b.AwaitSubscribers(t, "orders.>", 1, brokertest.By("app"), soon)
 
 		b.Publish(t, "orders.1", []byte("one"))
-		if _, err := sub.NextMsg(time.Minute); err != nil {
+		if _, err := sub.NextMsg(20 * time.Second); err != nil {
 			t.Fatalf("%v", err)
 		}
 		b.Client("app").Crash(t) // the broker has lost this client
@@ -90,7 +97,8 @@ func ExampleBroker_AssertDelivered() {
 		if err != nil {
 			t.Fatalf("%v", err)
 		}
-		b.AwaitSubscribers(t, "orders.>", 1)
+		soon := brokertest.Within(20 * time.Second)
+		b.AwaitSubscribers(t, "orders.>", 1, soon)
 		var handled []int
 		for i := 1; i <= 3; i++ {
 			b.Publish(t, "orders.new", []byte(strconv.Itoa(i))) // returns i

@@ -12,7 +12,49 @@ import (
 	"vigil/subscriber"
 )
 
-// docs/testing.md links to this file, and shows parts of it word for word: see docs/pages_test.go.
+// docs/testing.md links to this file.
+
+// The broker is away for five minutes of virtual time. The client must not give up.
+func TestOrdersSurviveALongOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		longOutage(t, brokertest.Start(t), nats.MaxReconnects(-1))
+	})
+}
+
+func longOutage(t testing.TB, b *brokertest.Broker, maxReconnects nats.Option) {
+	nc, err := nats.Connect("", nats.InProcessServer(b), nats.PingInterval(time.Second), maxReconnects)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	orders, err := nc.SubscribeSync("orders.>")
+	if err != nil {
+		t.Fatal(err)
+	}
+	soon := brokertest.Within(20 * time.Second)
+	b.AwaitSubscribers(t, "orders.>", 1, soon)
+
+	b.Crash(t)
+	b.AwaitStale(t, brokertest.Within(4*time.Second)) // nats.go needs three PING intervals
+	time.Sleep(5 * time.Minute)
+	b.Restart(t)
+	b.AwaitReconnect(t, soon)
+
+	b.Publish(t, "orders.new", []byte("3 apples"))
+	if _, err := orders.NextMsg(20 * time.Second); err != nil {
+		t.Fatal("the client has reconnected, but receives nothing:", err)
+	}
+}
+
+// By default, nats.go gives up after 60 attempts.
+func TestDefaultMaxReconnectsFailsALongOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		wantFailure(t, "to be back after Crash", func(t testing.TB) {
+			longOutage(t, b, nats.MaxReconnects(nats.DefaultMaxReconnect))
+		})
+	})
+}
 
 // startMyApp starts the application under test. It sends the orders that it receives to the channel.
 func startMyApp(t *testing.T, url string) (orders <-chan string) {
@@ -29,33 +71,47 @@ func startMyApp(t *testing.T, url string) (orders <-chan string) {
 	return got
 }
 
-func TestOrdersSurviveABrokerCrash(t *testing.T) {
-	b := brokertest.Start(t)             // on any free port; stopped with the test
-	orders := startMyApp(t, b.URL())     // your program, with any NATS client
-	b.AwaitSubscribers(t, "orders.>", 1) // waits for the event, no sleep
-
-	b.Crash(t)                                         // vanishes: no FIN, no RST
-	b.AwaitStale(t, brokertest.Within(30*time.Second)) // the client must notice by itself
-	b.Restart(t)                                       // same address, no memory of its clients
-	b.AwaitReconnect(t, brokertest.Within(30*time.Second))
-
+// checkReceives publishes an order, which must arrive.
+func checkReceives(t *testing.T, b *brokertest.Broker, orders <-chan string) {
+	t.Helper()
 	b.Publish(t, "orders.new", []byte("3 apples"))
-	if got := <-orders; got != "3 apples" {
-		t.Errorf("got %q", got)
+	select {
+	case got := <-orders:
+		if got != "3 apples" {
+			t.Errorf("got %q", got)
+		}
+	case <-time.After(20 * time.Second):
+		t.Fatal("the client is connected, but receives nothing")
 	}
+}
+
+func TestOrdersSurviveABrokerCrash(t *testing.T) {
+	b := brokertest.Start(t)         // on any free port; stopped with the test
+	orders := startMyApp(t, b.URL()) // your program, with any NATS client
+	soon := brokertest.Within(20 * time.Second)
+	b.AwaitSubscribers(t, "orders.>", 1, soon)
+
+	b.Crash(t)            // vanishes: no FIN, no RST
+	b.AwaitStale(t, soon) // the client must notice by itself
+	b.Restart(t)          // same address, no memory of its clients
+	b.AwaitReconnect(t, soon)
+	checkReceives(t, b, orders)
 }
 
 // A pause that is shorter than the client's timeout closes no connection.
 func TestOrdersSurviveAPause(t *testing.T) {
 	b := brokertest.Start(t)
-	startMyApp(t, b.URL())
-	b.AwaitSubscribers(t, "orders.>", 1)
+	orders := startMyApp(t, b.URL())
+	soon := brokertest.Within(20 * time.Second)
+	b.AwaitSubscribers(t, "orders.>", 1, soon)
 
 	b.Freeze(t)
 	b.Thaw(t)
-	b.AwaitReconnect(t, brokertest.Within(30*time.Second)) // also accepts clients that kept their connection
+	b.AwaitReconnect(t, soon) // also accepts clients that kept their connection
+	checkReceives(t, b, orders)
 }
 
+// This test measures nats.go as installed. A test of your program must not allow that much time.
 func TestDefaultsTakeSixMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
@@ -66,30 +122,11 @@ func TestDefaultsTakeSixMinutes(t *testing.T) {
 		defer nc.Close()
 		b.AwaitConnect(t)
 		b.Crash(t)
-		b.AwaitStale(t)
+		b.AwaitStale(t, brokertest.Within(7*time.Minute))
 		b.Restart(t)
 		if r := b.AwaitReconnect(t); r.Noticed != 6*time.Minute {
 			t.Errorf("noticed after %v", r.Noticed)
 		}
-	})
-}
-
-// With these settings nats.go detects a silent broker within 3 s.
-func TestSettingsThatNotice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := brokertest.Start(t)
-		nc, err := nats.Connect("", nats.InProcessServer(b),
-			nats.PingInterval(time.Second),
-			nats.MaxPingsOutstanding(2),
-			nats.MaxReconnects(-1), // never give up
-		)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer nc.Close()
-		b.AwaitConnect(t)
-		b.Crash(t)
-		b.AwaitStale(t, brokertest.Within(4*time.Second))
 	})
 }
 

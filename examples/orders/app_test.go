@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"flag"
 	"log"
 	"strings"
@@ -14,8 +15,10 @@ import (
 	"vigil/broker/brokertest"
 )
 
-// patience is long enough for the slowest machine.
-const patience = 2 * time.Minute
+// patience limits each wait, so that a broken application fails soon.
+const patience = 20 * time.Second
+
+var soon = brokertest.Within(patience)
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16") // these tests need little CPU time
@@ -41,23 +44,56 @@ func startApp(t *testing.T, url string, options ...nats.Option) *App {
 	return app
 }
 
+// publish publishes an order. Its ID must be the number that the broker gives to the message.
+func publish(t *testing.T, b *brokertest.Broker, id int) {
+	t.Helper()
+	data, err := json.Marshal(Order{ID: id, Cents: 100})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := b.Publish(t, "orders.new", data); got != id {
+		t.Fatalf("the order %d has the number %d", id, got)
+	}
+}
+
+// awaitBooked waits until the ledger has n orders.
+func awaitBooked(t *testing.T, l *ledger, n int) {
+	t.Helper()
+	timeout := time.After(patience)
+	for {
+		l.mu.Lock()
+		booked, handled := len(l.books), l.handled
+		l.mu.Unlock()
+		if booked >= n {
+			return
+		}
+		select {
+		case <-handled:
+		case <-timeout:
+			t.Fatalf("%d orders are booked, want %d", booked, n)
+		}
+	}
+}
+
 // With nats.go's defaults, the application would receive nothing for six minutes. In virtual time, this test takes
 // none.
 func TestDetectionTimeOfNATSGoDefaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
-		startApp(t, "", nats.InProcessServer(b), nats.PingInterval(nats.DefaultPingInterval), nats.MaxPingsOutstanding(nats.DefaultMaxPingOut))
-		b.AwaitSubscribers(t, "orders.>", 1)
+		app := startApp(t, "", nats.InProcessServer(b), nats.PingInterval(nats.DefaultPingInterval), nats.MaxPingsOutstanding(nats.DefaultMaxPingOut))
+		b.AwaitSubscribers(t, "orders.>", 1, soon)
 
 		b.Crash(t)
-		b.AwaitStale(t)
+		b.AwaitStale(t, brokertest.Within(7*time.Minute))
 		b.Restart(t)
-		if r := b.AwaitReconnect(t); r.Noticed != 6*time.Minute {
+		if r := b.AwaitReconnect(t, soon); r.Noticed != 6*time.Minute {
 			t.Errorf("noticed after %v", r.Noticed)
 		}
 		if !strings.Contains(b.Transcript("orders"), "SUB orders.>") {
 			t.Error("the transcript lacks the subscription")
 		}
+		publish(t, b, 1)
+		awaitBooked(t, app.ledger, 1)
 	})
 }
 
@@ -65,13 +101,15 @@ func TestDetectionTimeOfNATSGoDefaults(t *testing.T) {
 func TestOrdersInVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
-		startApp(t, "", nats.InProcessServer(b))
-		b.AwaitSubscribers(t, "orders.>", 1)
+		app := startApp(t, "", nats.InProcessServer(b))
+		b.AwaitSubscribers(t, "orders.>", 1, soon)
 		b.Crash(t)
-		b.AwaitStale(t)
+		b.AwaitStale(t, soon)
 		b.Restart(t)
-		if r := b.AwaitReconnect(t); r.Noticed != 3*pingInterval {
+		if r := b.AwaitReconnect(t, soon); r.Noticed != 3*pingInterval {
 			t.Errorf("noticed after %v", r.Noticed)
 		}
+		publish(t, b, 1)
+		awaitBooked(t, app.ledger, 1)
 	})
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
@@ -17,37 +16,6 @@ import (
 	"vigil/publisher"
 )
 
-// publish publishes an order. Its ID must be the number that the broker gives to the message.
-func publish(t *testing.T, b *brokertest.Broker, id int) {
-	t.Helper()
-	data, err := json.Marshal(Order{ID: id, Cents: 100})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := b.Publish(t, "orders.new", data); got != id {
-		t.Fatalf("the order %d has the number %d", id, got)
-	}
-}
-
-// awaitBooked waits until the ledger has n orders.
-func awaitBooked(t *testing.T, l *ledger, n int) {
-	t.Helper()
-	timeout := time.After(patience)
-	for {
-		l.mu.Lock()
-		booked, handled := len(l.books), l.handled
-		l.mu.Unlock()
-		if booked >= n {
-			return
-		}
-		select {
-		case <-handled:
-		case <-timeout:
-			t.Fatalf("%d orders are booked, want %d", booked, n)
-		}
-	}
-}
-
 // brokers runs f with both brokers. The application must behave the same with both.
 func brokers(t *testing.T, cfg brokertest.Config, f func(t *testing.T, b *brokertest.Broker)) {
 	t.Parallel()
@@ -58,14 +26,14 @@ func brokers(t *testing.T, cfg brokertest.Config, f func(t *testing.T, b *broker
 func TestOrdersSurviveABrokerCrash(t *testing.T) {
 	brokers(t, brokertest.Config{}, func(t *testing.T, b *brokertest.Broker) {
 		app := startApp(t, b.URL())
-		b.AwaitSubscribers(t, "orders.>", 1)
+		b.AwaitSubscribers(t, "orders.>", 1, soon)
 		publish(t, b, 1)
 		awaitBooked(t, app.ledger, 1)
 
-		b.Crash(t)               // no FIN, no RST
-		b.AwaitStale(t)          // the application has noticed by itself
-		b.Restart(t)             // same address, no memory of it
-		r := b.AwaitReconnect(t) // connected again, and subscribed as before
+		b.Crash(t)                     // no FIN, no RST
+		b.AwaitStale(t, soon)          // the application has noticed by itself
+		b.Restart(t)                   // same address, no memory of it
+		r := b.AwaitReconnect(t, soon) // connected again, and subscribed as before
 		t.Log(r.Noticed, r.Back)
 
 		publish(t, b, 2)
@@ -97,10 +65,10 @@ func TestHalfAnOrder(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
 	app := startApp(t, b.URL())
-	b.AwaitSubscribers(t, "orders.>", 1)
+	b.AwaitSubscribers(t, "orders.>", 1, soon)
 	b.CutAt(t, 40)
 	publish(t, b, 1)
-	b.AwaitReconnect(t)
+	b.AwaitReconnect(t, soon)
 	publish(t, b, 2)
 	awaitBooked(t, app.ledger, 1)
 	if missed := b.Missed("orders.>"); len(missed) != 1 || missed[0] != 1 {
@@ -117,13 +85,13 @@ func TestOneApplicationOfTwoIsCutOff(t *testing.T) {
 	b := brokertest.Start(t)
 	one := startApp(t, b.URL())
 	two := startApp(t, b.URL(), nats.Name("orders-2"))
-	b.AwaitSubscribers(t, "orders.>", 2)
+	b.AwaitSubscribers(t, "orders.>", 2, soon)
 	b.Client("orders-2").BlackHole(t, brokertest.Both)
 	publish(t, b, 1)
-	b.AwaitStale(t, brokertest.By("orders-2"))
+	b.AwaitStale(t, brokertest.By("orders-2"), soon)
 	awaitBooked(t, one.ledger, 1)
 	b.Client("orders-2").Heal(t)
-	b.AwaitReconnect(t, brokertest.By("orders-2"))
+	b.AwaitReconnect(t, brokertest.By("orders-2"), soon)
 	publish(t, b, 2)
 	awaitBooked(t, two.ledger, 1)
 	if got := two.Booked(); len(got) != 1 || got[0] != 2 {
@@ -135,7 +103,7 @@ func TestTotalOnABadNetwork(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
 	app := startApp(t, b.URL())
-	b.AwaitSubscribers(t, "books.total", 1)
+	b.AwaitSubscribers(t, "books.total", 1, soon)
 	publish(t, b, 1)
 	awaitBooked(t, app.ledger, 1) // nats.go books and answers in two goroutines
 	b.Latency(t, 20*time.Millisecond)
@@ -154,7 +122,7 @@ func TestTotalOnABadNetwork(t *testing.T) {
 // With a stream, the application books each order, even if it was cut off and the broker has crashed since.
 func TestStreamMissesNoOrder(t *testing.T) {
 	brokers(t, brokertest.Config{JetStream: true}, func(t *testing.T, b *brokertest.Broker) {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 		defer cancel()
 		app, err := StartWithStream(ctx, b.URL())
 		if err != nil {
@@ -178,9 +146,10 @@ func TestStreamMissesNoOrder(t *testing.T) {
 		b.Client("orders").BlackHole(t, brokertest.Both)
 		store(2) // App would miss this order
 		b.Crash(t)
-		b.AwaitStale(t)
+		b.AwaitStale(t, soon)
 		b.Restart(t)
 		b.Client("orders").Heal(t)
+		b.AwaitReconnect(t, soon)
 		store(3)
 
 		awaitBooked(t, app.ledger, 3)

@@ -13,8 +13,8 @@ import (
 	"vigil/publisher"
 )
 
-// timeout limits each wait. It is long, because the machine may be busy.
-const timeout = time.Minute
+// timeout limits each wait, so that a broken worker fails soon.
+const timeout = 30 * time.Second
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -67,12 +67,17 @@ func startWorker(t *testing.T, b *brokertest.Broker) worker {
 			return ctx.Err()
 		}
 	}
-	ended := make(chan error)
+	ended := make(chan error, 1)
 	go func() { ended <- run(ctx, b.URL(), work, 100*time.Microsecond) }()
 	stop := sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
-			t.Errorf("the worker ended with: %v", err)
+		select {
+		case err := <-ended:
+			if err != nil {
+				t.Errorf("the worker ended with: %v", err)
+			}
+		case <-time.After(timeout):
+			t.Error("the worker does not stop")
 		}
 	})
 	t.Cleanup(stop)
@@ -170,14 +175,15 @@ func TestWorkerSurvivesACrash(t *testing.T) {
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
 	store(t, b)
 	w := startWorker(t, b)
-	b.AwaitSubscribers(t, "jobs.>", 1)
+	soon := brokertest.Within(timeout)
+	b.AwaitSubscribers(t, "jobs.>", 1, soon)
 	store(t, b, "before")
 	running := w.await(t, "before")
 
-	b.Crash(t)      // the broker vanishes without a FIN
-	b.AwaitStale(t) // the worker must notice by itself
+	b.Crash(t)            // the broker vanishes without a FIN
+	b.AwaitStale(t, soon) // the worker must notice by itself
 	b.Restart(t)
-	b.AwaitReconnect(t)
+	b.AwaitReconnect(t, soon)
 
 	store(t, b, "after")
 	w.await(t, "after").result <- nil

@@ -8,7 +8,9 @@ import (
 	"crypto/x509"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -75,6 +77,7 @@ func ask(t *testing.T, method, url, body string) (status int, text string) {
 
 // otherCommands has the operations that docs/testing.md leaves to the OpenAPI file.
 const otherCommands = `
+curl -d '{"subject": "orders.>", "count": 1}' $CONTROL/v1/await/subscribers
 curl $CONTROL/v1/broker
 curl -d '{"subject": "orders.1", "data": "hello"}' $CONTROL/v1/publish
 curl -d '{"quiet": "50ms"}' $CONTROL/v1/await/idle
@@ -103,8 +106,45 @@ curl $CONTROL/v1/timeline
 curl "$CONTROL/v1/transcript?client=orders"
 `
 
-// The curl commands in docs/testing.md and otherCommands work, one after the other.
-func TestCommandsOfThePage(t *testing.T) {
+// docs/testing.md and the help show the same script. It passes only if the program handles the last message.
+func TestScriptOfThePage(t *testing.T) {
+	t.Parallel()
+	testenv.NeedPrograms(t, "sh", "curl")
+	_, script, _ := strings.Cut(read(t, "../../../docs/testing.md"), "```sh")
+	script, _, _ = strings.Cut(script, "\n```")
+	help := testenv.MustGet[[]byte](t)(exec.Command(program(t), "test-broker", "--help").Output())
+	if !strings.Contains(string(help), strings.ReplaceAll(script, "\n", "\n  ")) {
+		t.Errorf("the help lacks the page's script:\n%s", help)
+	}
+	if out, err := runScript(t, script, true); err != nil {
+		t.Errorf("a working program: %v\n%s", err, out)
+	}
+	impatient := strings.Replace(script, "seq 20", "seq 1", 1)
+	if out, err := runScript(t, impatient, false); err == nil || !strings.Contains(out, "receives nothing") {
+		t.Errorf("a program that handles no message: %v\n%s", err, out)
+	}
+}
+
+// runScript runs the page's script with a new test broker, and vigil sub as the program.
+func runScript(t *testing.T, script string, writesOrders bool) (string, error) {
+	broker, control := runTestBroker(t)
+	dir := t.TempDir()
+	orders := testenv.MustGet[*os.File](t)(os.Create(filepath.Join(dir, "orders.log")))
+	defer orders.Close()
+	sub := exec.Command(program(t), "sub", "orders.>", "--server", broker)
+	if writesOrders {
+		sub.Stdout = orders
+	}
+	testenv.Must(t, sub.Start())
+	defer func() { _, _ = sub.Process.Kill(), sub.Wait() }()
+	shell := exec.Command("sh", "-c", strings.ReplaceAll(script, "127.0.0.1:8333", control))
+	shell.Dir = dir
+	out, err := shell.CombinedOutput()
+	return string(out), err
+}
+
+// The curl commands in otherCommands work, one after the other.
+func TestOtherCommandsOfTheControl(t *testing.T) {
 	t.Parallel()
 	broker, control := runTestBroker(t)
 	nc, err := natsclient.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(6),
@@ -116,30 +156,25 @@ func TestCommandsOfThePage(t *testing.T) {
 	if _, err := nc.SubscribeSync("orders.>"); err != nil {
 		t.Fatal(err)
 	}
-	commands := 0
-	for line := range strings.Lines(read(t, "../../../docs/testing.md") + otherCommands) {
+	for line := range strings.Lines(otherCommands) {
 		command, ok := strings.CutPrefix(strings.TrimSpace(line), "curl ")
 		if !ok {
 			continue
 		}
-		commands++
 		method, body := http.MethodGet, ""
 		if rest, ok := strings.CutPrefix(command, "-d '"); ok {
 			method = http.MethodPost
 			body, command, _ = strings.Cut(rest, "' ")
 		}
 		url := strings.ReplaceAll(strings.Trim(command, `"`), "$CONTROL", control)
-		for runPageCommand(t, control, method, url, body) {
+		for runControlCommand(t, control, method, url, body) {
 		}
-	}
-	if onPage := commands - strings.Count(otherCommands, "curl "); onPage < 5 {
-		t.Errorf("the page has %d commands", onPage)
 	}
 }
 
-// runPageCommand runs a command of the page and reports whether it must run again, because the test's client
+// runControlCommand runs a command and reports whether it must run again, because the test's client
 // has not reconnected yet.
-func runPageCommand(t *testing.T, control, method, url, body string) (again bool) {
+func runControlCommand(t *testing.T, control, method, url, body string) (again bool) {
 	t.Helper()
 	status, text := ask(t, method, url, body)
 	switch {

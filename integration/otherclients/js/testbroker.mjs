@@ -5,11 +5,12 @@ import { spawn } from "node:child_process";
 import { webcrypto } from "node:crypto";
 import { createInterface } from "node:readline";
 import test from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 globalThis.crypto ??= webcrypto; // Node 18 has it under another name only
 const { connect } = await import("@nats-io/transport-node");
 
-// startBroker starts a broker and returns where clients find it, and ask, which makes
+// startBroker starts a broker and returns its URL, and the function ask, which makes
 // faults and waits.
 async function startBroker(t) {
   const broker = spawn(process.env.VIGIL, ["test-broker"], { stdio: ["ignore", "pipe", "inherit"] });
@@ -30,8 +31,8 @@ test("orders survive a broker crash", async (t) => {
   const { url, ask } = await startBroker(t);
   const nc = await connect({ servers: url, name: "orders", pingInterval: 500, maxPingOut: 2, reconnectTimeWait: 50, maxReconnectAttempts: -1 });
   t.after(() => nc.close());
-  const orders = nc.subscribe("orders.>");
-  await ask("await/subscribers", { subject: "orders.>" });
+  const order = new Promise((resolve) => nc.subscribe("orders.>", { callback: (err, m) => resolve(err ?? m.string()) }));
+  await ask("await/subscribers", { subject: "orders.>", within: "20s" });
 
   await ask("crash");
   await ask("await/stale", { client: "orders", within: "20s" });
@@ -40,10 +41,8 @@ test("orders survive a broker crash", async (t) => {
   assert.ok(noticed_seconds > 0 && noticed_seconds <= back_seconds);
 
   await ask("publish", { subject: "orders.1", data: "hello again" });
-  for await (const m of orders) {
-    assert.equal(m.string(), "hello again");
-    break;
-  }
+  const timeout = setTimeout(20_000, "the client has reconnected, but receives nothing", { ref: false });
+  assert.equal(await Promise.race([order, timeout]), "hello again");
 });
 
 test("a failure tells the story", async (t) => {

@@ -67,12 +67,18 @@ So that tests need not wait, --lame_duck_grace_period is 0 and
   vigil test-broker
   vigil test-broker --control 127.0.0.1:8333
 
-In a Unix shell:
-  curl -d '{"subject": "orders.>", "count": 1}' 127.0.0.1:8333/v1/await/subscribers
-  curl -d '' 127.0.0.1:8333/v1/crash
-  curl -d '' 127.0.0.1:8333/v1/restart
-  curl -d '{"within": "5s"}' 127.0.0.1:8333/v1/await/reconnect
-  curl 127.0.0.1:8333/v1/timeline`,
+This script tests a program that writes each message of orders.> to orders.log.
+Save it, and run it with a Unix shell:
+  set -e
+  post() { curl -sS --fail-with-body -d "$2" "127.0.0.1:8333/v1/$1"; }
+  post await/subscribers '{"subject": "orders.>", "within": "20s"}'
+  post crash
+  post await/stale '{"within": "20s"}'
+  post restart
+  post await/reconnect '{"within": "20s"}'
+  post publish '{"subject": "orders.new", "data": "order '$$'"}'
+  for i in $(seq 20); do grep "order $$" orders.log && exit 0; sleep 1; done
+  echo "the program has reconnected, but receives nothing"; exit 1`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return b.run(cmd) },
 	}
