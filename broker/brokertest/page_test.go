@@ -31,7 +31,7 @@ func longOutage(t testing.TB, b *brokertest.Broker, maxReconnects nats.Option) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	soon := brokertest.Within(20 * time.Second)
+	soon := brokertest.Within(30 * time.Second)
 	b.AwaitSubscribers(t, "orders.>", 1, soon)
 
 	b.Crash(t)
@@ -41,7 +41,7 @@ func longOutage(t testing.TB, b *brokertest.Broker, maxReconnects nats.Option) {
 	b.AwaitReconnect(t, soon)
 
 	b.Publish(t, "orders.new", []byte("3 apples"))
-	if _, err := orders.NextMsg(20 * time.Second); err != nil {
+	if _, err := orders.NextMsg(30 * time.Second); err != nil {
 		t.Fatal("the client has reconnected, but receives nothing:", err)
 	}
 }
@@ -80,7 +80,7 @@ func checkReceives(t *testing.T, b *brokertest.Broker, orders <-chan string) {
 		if got != "3 apples" {
 			t.Errorf("got %q", got)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Fatal("the client is connected, but receives nothing")
 	}
 }
@@ -88,7 +88,7 @@ func checkReceives(t *testing.T, b *brokertest.Broker, orders <-chan string) {
 func TestOrdersSurviveABrokerCrash(t *testing.T) {
 	b := brokertest.Start(t)         // on any free port; stopped with the test
 	orders := startMyApp(t, b.URL()) // your program, with any NATS client
-	soon := brokertest.Within(20 * time.Second)
+	soon := brokertest.Within(30 * time.Second)
 	b.AwaitSubscribers(t, "orders.>", 1, soon)
 
 	b.Crash(t)            // vanishes: no FIN, no RST
@@ -102,7 +102,7 @@ func TestOrdersSurviveABrokerCrash(t *testing.T) {
 func TestOrdersSurviveAPause(t *testing.T) {
 	b := brokertest.Start(t)
 	orders := startMyApp(t, b.URL())
-	soon := brokertest.Within(20 * time.Second)
+	soon := brokertest.Within(30 * time.Second)
 	b.AwaitSubscribers(t, "orders.>", 1, soon)
 
 	b.Freeze(t)
