@@ -110,6 +110,12 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 		"= len(f.SilentServers) > 0,", "= false,"},
 }
 
+func TestMistakesQuoteTheCode(t *testing.T) {
+	for _, m := range mistakes {
+		t.Run(m.name, func(t *testing.T) { wrongCode(t, m.file, m.right, m.wrong) })
+	}
+}
+
 func TestMistakesAreFound(t *testing.T) {
 	testenv.NeedLong(t)
 	finding := regexp.MustCompile(`(seed \d+ )?(breaks the rule|the events are\n|sim_reports_test\.go:\d+: ).*`)
@@ -132,14 +138,19 @@ func TestMistakesAreFound(t *testing.T) {
 	}
 }
 
+// wrongCode returns the content of a file after one replacement.
+func wrongCode(t *testing.T, file, right, wrong string) []byte {
+	code := string(testenv.MustGet[[]byte](t)(os.ReadFile(filepath.Join("..", file))))
+	if n := strings.Count(code, right); n != 1 {
+		t.Fatalf("%s has %q %d times, want once", file, right, n)
+	}
+	return []byte(strings.Replace(code, right, wrong, 1))
+}
+
 // overlay returns the argument for go test -overlay that makes one replacement.
 func overlay(t *testing.T, file, right, wrong string) string {
 	original := filepath.Join("..", file)
 	dir := t.TempDir()
-	code := string(testenv.MustGet[[]byte](t)(os.ReadFile(original)))
-	if n := strings.Count(code, right); n != 1 {
-		t.Fatalf("%s has %q %d times, want once", file, right, n)
-	}
 	write := func(name string, content []byte) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -147,6 +158,6 @@ func overlay(t *testing.T, file, right, wrong string) string {
 		}
 		return path
 	}
-	replace := map[string]string{original: write("wrong.go", []byte(strings.Replace(code, right, wrong, 1)))}
+	replace := map[string]string{original: write("wrong.go", wrongCode(t, file, right, wrong))}
 	return write("overlay.json", testenv.MustGet[[]byte](t)(json.Marshal(map[string]any{"Replace": replace})))
 }
