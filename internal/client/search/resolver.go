@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -15,13 +16,18 @@ import (
 // Resolver looks up the names of servers, and remembers the results. So an attempt can use the earlier addresses of a
 // server while the DNS server does not answer. The zero value is ready to use.
 type Resolver struct {
-	lookUps sync.WaitGroup // the lookups in progress
+	nameServer nameServer     // nil means net.DefaultResolver
+	lookUps    sync.WaitGroup // the lookups in progress
 
 	mu sync.Mutex
 	// Guarded by mu.
 	results      map[string]*dnsResult // by host and port
 	isClosed     bool
 	hurriesUntil time.Time
+}
+
+type nameServer interface {
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
 // dnsResult has the result of the DNS lookups for a server. Resolver.mu guards it.
@@ -179,7 +185,7 @@ func (r *Resolver) Close() {
 
 // lookUpName looks up a server's name, and stores the result in dns.
 func (r *Resolver) lookUpName(ctx context.Context, dns *dnsResult, host, port string) {
-	ips, err := lookUpIPs(ctx, host)
+	ips, err := lookUpIPs(ctx, cmp.Or[nameServer](r.nameServer, net.DefaultResolver), host)
 	var found []string
 	for _, ip := range alternate(ips) {
 		found = append(found, net.JoinHostPort(ip.String(), port))
@@ -202,7 +208,7 @@ func (r *Resolver) lookUpName(ctx context.Context, dns *dnsResult, host, port st
 // waits for both answers. Some DNS servers and firewalls do not answer queries for IPv6, or lose one of two queries
 // that arrive together. So if a lookup takes long, lookUpIPs also looks up each kind separately. The first answer with
 // an address counts.
-func lookUpIPs(ctx context.Context, host string) ([]netip.Addr, error) {
+func lookUpIPs(ctx context.Context, server nameServer, host string) ([]netip.Addr, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var queries sync.WaitGroup
 	defer queries.Wait()
@@ -217,7 +223,7 @@ func lookUpIPs(ctx context.Context, host string) ([]netip.Addr, error) {
 		// Owned by this call, which waits for it. Ends with the lookup, at the latest with ctx.
 		go func() {
 			defer queries.Done()
-			ips, err := net.DefaultResolver.LookupNetIP(ctx, kind, host)
+			ips, err := server.LookupNetIP(ctx, kind, host)
 			answers <- answer{ips, err}
 		}()
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
@@ -88,6 +89,78 @@ func TestSearchContinuesAtAnotherServer(t *testing.T) {
 			t.Errorf("found %s and %s, refused by %q: %v", first, second, target.Address, err)
 		}
 	})
+}
+
+func TestSearchReturnsToAnInterruptedAttempt(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		began := time.Now()
+		s := New(t.Context(), Request{}, hostOf(func(ctx context.Context, address string) *Failure {
+			if time.Since(began) == 0 {
+				return staySilent(ctx, address)
+			}
+			return nil
+		}, "a", "b"))
+		first, second := s.Find(), s.Find()
+		if first != "b" || second != "a" {
+			t.Errorf("found %s and %s, want b and a", first, second)
+		}
+	})
+}
+
+func TestSearchEndsWithoutAResult(t *testing.T) {
+	for _, tc := range []struct {
+		why     string
+		request Request
+		want    time.Duration
+	}{
+		{"each server was tried once", Request{Once: true}, 0},
+		{"it is stopped", Request{}, time.Second},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			s := New(ctx, tc.request, hostOf(func(context.Context, string) *Failure { return &Failure{Outcome: NotListening} }, "a", "b"))
+			time.AfterFunc(time.Second, s.Stop)
+			began := time.Now()
+			found := s.Find()
+			if found != "" || time.Since(began) != tc.want {
+				t.Errorf("%s: found %q after %v, want nothing after %v", tc.why, found, time.Since(began), tc.want)
+			}
+		})
+	}
+}
+
+// A paused server puts all its clients in doubt. Searches that end while they wait must not change the limit.
+func TestDoubtsCauseFewLogins(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		for pause := range 2 {
+			var logins atomic.Int32
+			host := hostOf(func(ctx context.Context, address string) *Failure {
+				logins.Add(1)
+				defer time.Sleep(time.Second) // the slot is not free before all searches are stopped
+				return staySilent(ctx, address)
+			}, "a")
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			var searches sync.WaitGroup
+			for range maxDoubtLogins + 3 {
+				searches.Go(func() { New(ctx, Request{Reason: ForDoubt, NeedsSlot: true}, host).Find() })
+			}
+			searches.Wait()
+			cancel()
+			if logins.Load() != maxDoubtLogins {
+				t.Errorf("pause %d: %d logins, want %d", pause, logins.Load(), maxDoubtLogins)
+			}
+		}
+	})
+}
+
+func TestReadInfoRefusesOtherLines(t *testing.T) {
+	for _, line := range []string{"HTTP/1.1 400 Bad Request\r\n", "{}\r\n", "INFO {\r\n"} {
+		_, _, err := ReadInfo(strings.NewReader(line))
+		if !errors.Is(err, ErrNoInfo) {
+			t.Errorf("%q: got %v", line, err)
+		}
+	}
 }
 
 func TestReadInfoLimitsTheLine(t *testing.T) {

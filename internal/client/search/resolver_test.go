@@ -1,0 +1,183 @@
+package search
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"vigil/internal/testsupport/testenv/virtualtime"
+)
+
+const serverName = "nats.test:1"
+
+// dnsTest is a Resolver with a name server in memory.
+type dnsTest struct {
+	Resolver
+	t       *testing.T
+	queries atomic.Int32 // in progress
+
+	answersMu sync.Mutex
+	answers   answers
+}
+
+// answers has the addresses for each kind of query. With "", the name does not exist. Other kinds get no answer.
+type answers map[string]string
+
+func withDNS(t *testing.T, first answers, test func(t *testing.T, d *dnsTest)) {
+	virtualtime.Test(t, func(t *testing.T) {
+		d := &dnsTest{t: t, answers: first}
+		d.nameServer = d
+		defer d.Close()
+		test(t, d)
+	})
+}
+
+func (d *dnsTest) LookupNetIP(ctx context.Context, kind, _ string) (ips []netip.Addr, err error) {
+	d.queries.Add(1)
+	defer d.queries.Add(-1)
+	d.answersMu.Lock()
+	list, ok := d.answers[kind]
+	d.answersMu.Unlock()
+	if !ok {
+		<-ctx.Done()
+		time.Sleep(time.Millisecond) // a caller that does not wait for the query returns first
+		return nil, ctx.Err()
+	}
+	if list == "" {
+		return nil, &net.DNSError{IsNotFound: true}
+	}
+	for ip := range strings.FieldsSeq(list) {
+		ips = append(ips, netip.MustParseAddr(ip))
+	}
+	return ips, nil
+}
+
+func (d *dnsTest) changeAfter(wait time.Duration, next answers) {
+	time.Sleep(wait)
+	d.answersMu.Lock()
+	defer d.answersMu.Unlock()
+	d.answers = next
+}
+
+// want checks the result of LookUp, and how long it takes.
+func (d *dnsTest) want(why, addresses string, wait time.Duration) {
+	d.t.Helper()
+	began := time.Now()
+	got, _ := d.LookUp(d.t.Context(), serverName)
+	if strings.Join(got, " ") != addresses || time.Since(began) != wait {
+		d.t.Errorf("%s: %q after %v, want %q after %v", why, got, time.Since(began), addresses, wait)
+	}
+}
+
+func TestNameChanges(t *testing.T) {
+	withDNS(t, answers{"ip": "192.0.2.1 ::ffff:192.0.2.2 2001:db8::1"}, func(_ *testing.T, d *dnsTest) {
+		d.want("IPv4 and IPv6 alternate", "192.0.2.1:1 [2001:db8::1]:1 192.0.2.2:1", 0)
+		d.Prefer(serverName, "192.0.2.2:1")
+		d.changeAfter(time.Second, answers{"ip": "192.0.2.3 192.0.2.2"})
+		d.want("an address has worked, and no lookup is due", "192.0.2.2:1 192.0.2.1:1 [2001:db8::1]:1", 0)
+		time.Sleep(time.Second)
+		d.want("that address stays first after a lookup", "192.0.2.2:1 192.0.2.3:1", 0)
+		d.changeAfter(lookUpEvery, answers{"ip": "192.0.2.4"})
+		d.want("the name has moved", "192.0.2.4:1", 0)
+		d.changeAfter(lookUpEvery, answers{"ip": ""})
+		d.want("the name is missing", "192.0.2.4:1", 0)
+	})
+}
+
+func TestNameServerFails(t *testing.T) {
+	withDNS(t, answers{"ip": "192.0.2.1"}, func(_ *testing.T, d *dnsTest) {
+		d.want("it works", "192.0.2.1:1", 0)
+		d.changeAfter(lookUpEvery, nil)
+		d.want("it is silent", "192.0.2.1:1", dnsWait)
+		d.want("the same lookup is still in progress", "192.0.2.1:1", 0)
+		time.Sleep(lookUpFor)
+		d.want("the lookup has just timed out", "192.0.2.1:1", 0)
+		time.Sleep(lookUpEvery)
+		d.want("it is silent in the next lookup", "192.0.2.1:1", shortDNSWait)
+	})
+}
+
+func TestNameServerFailsWithTheServer(t *testing.T) {
+	withDNS(t, answers{"ip": "192.0.2.1"}, func(_ *testing.T, d *dnsTest) {
+		d.want("both work", "192.0.2.1:1", 0)
+		d.changeAfter(lookUpEvery, nil)
+		d.Hurry()
+		d.want("both are silent", "192.0.2.1:1", shortDNSWait)
+	})
+}
+
+func TestFirewallDropsOneKindOfQuery(t *testing.T) {
+	for kind, ip := range (answers{"ip4": "192.0.2.1", "ip6": "2001:db8::1"}) {
+		withDNS(t, answers{kind: ip}, func(_ *testing.T, d *dnsTest) {
+			d.want("the lookup of both kinds hangs", "", ParallelDelay)
+			time.Sleep(lookUpAgain)
+			d.want("the separate lookup works", net.JoinHostPort(ip, "1"), 0)
+		})
+	}
+}
+
+func TestCloseEndsLookUps(t *testing.T) {
+	withDNS(t, nil, func(t *testing.T, d *dnsTest) {
+		d.want("the name server is silent", "", ParallelDelay)
+		began := time.Now()
+		d.Close()
+		if time.Since(began) > time.Millisecond || d.queries.Load() != 0 {
+			t.Errorf("Close took %v, and left %d queries", time.Since(began), d.queries.Load())
+		}
+		d.changeAfter(lookUpEvery, answers{"ip": "192.0.2.1"})
+		d.want("no lookup begins after Close", "", 0)
+	})
+}
+
+func TestTargetsOfAServer(t *testing.T) {
+	for _, tc := range []struct {
+		why, server, ips string
+		shuffle          bool
+		first            []string // the addresses that can come first
+		names            int      // with known addresses
+	}{
+		{"an address needs no lookup", "192.0.2.9:1", "192.0.2.1", false, []string{"192.0.2.9:1"}, 0},
+		{"an unknown name is its own target", serverName, "", false, []string{serverName}, 0},
+		{"in the name server's order", serverName, "192.0.2.1 192.0.2.2", false, []string{"192.0.2.1:1"}, 1},
+		{"in random order", serverName, "192.0.2.1 192.0.2.2", true, []string{"192.0.2.1:1", "192.0.2.2:1"}, 1},
+	} {
+		withDNS(t, answers{"ip": tc.ips}, func(t *testing.T, d *dnsTest) {
+			var first []string
+			for range 100 {
+				targets := d.Targets(t.Context(), []*url.URL{{Host: tc.server}}, tc.shuffle)
+				first = append(first, targets[0].Address)
+			}
+			slices.Sort(first)
+			first = slices.Compact(first)
+			if !slices.Equal(first, tc.first) || len(d.Known()) != tc.names {
+				t.Errorf("%s: %q come first, want %q; known are %q", tc.why, first, tc.first, d.Known())
+			}
+		})
+	}
+}
+
+func TestPatienceWithTheNameServer(t *testing.T) {
+	known := []string{"192.0.2.1:4222"}
+	for name, tc := range map[string]struct {
+		last      dnsResult
+		isInHurry bool
+		want      time.Duration
+	}{
+		"the name may have moved":       {dnsResult{addresses: known}, false, dnsWait},
+		"the name was missing a moment": {dnsResult{addresses: known, err: &net.DNSError{IsNotFound: true}}, false, dnsWait},
+		"the name server was down":      {dnsResult{addresses: known, err: &net.DNSError{IsTimeout: true}}, false, shortDNSWait},
+		"a server is silent":            {dnsResult{addresses: known}, true, shortDNSWait},
+		"no address is known":           {dnsResult{}, true, ParallelDelay},
+	} {
+		if got := tc.last.patience(tc.isInHurry); got != tc.want {
+			t.Errorf("%s: the wait is %v, want %v", name, got, tc.want)
+		}
+	}
+}
