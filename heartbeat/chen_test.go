@@ -61,6 +61,46 @@ func TestChenLosses(t *testing.T) {
 	}
 }
 
+// After a pause of this process, the peer has a round trip and Margin to answer the new probe.
+func TestChenAfterAPause(t *testing.T) {
+	const trip, margin = 250 * time.Millisecond, time.Second
+	for name, resume := range map[string]func(Detector, time.Time){
+		"Resumed":     Detector.Resumed,
+		"a late Step": func(d Detector, now time.Time) { d.Step(now) },
+	} {
+		d := Chen{Margin: margin}.Detector(epoch)
+		now := attend(d, epoch, 1, after(trip))
+		resume(d, now.Add(time.Minute))
+		got := untilDead(d).Silence - time.Minute
+		if got != trip+margin {
+			t.Errorf("%s: dead after %v, want %v", name, got, trip+margin)
+		}
+	}
+}
+
+func TestChenWithASilentPeer(t *testing.T) {
+	const ms = time.Millisecond
+	d := Chen{Interval: 100 * ms, Margin: 120 * ms}.Detector(epoch)
+	for _, tt := range []struct {
+		why       string
+		now, next time.Duration
+		action    Action
+		state     State
+	}{
+		{"the first probe is 10 ms late", 110 * ms, 160 * ms, Probe, StateAlive},
+		{"half of Margin has passed, and the second probe keeps its time", 160 * ms, 200 * ms, None, StateSuspect},
+		{"a Step 20 ms late reaches the deadline", 220 * ms, 220 * ms, Dead, StateDead},
+	} {
+		action := d.Step(epoch.Add(tt.now))
+		if action != tt.action || d.State() != tt.state || since(d.Next()) != tt.next {
+			t.Errorf("%s: %v, %v, next at %v", tt.why, action, d.State(), since(d.Next()))
+		}
+	}
+	if got := d.Evidence(d.Next()).Late; got != 20*ms {
+		t.Errorf("the longest delay is %v, want 20ms", got)
+	}
+}
+
 func TestChenValidate(t *testing.T) {
 	for want, c := range map[string]Chen{
 		"":                                      {},

@@ -65,6 +65,17 @@ func answering(t *testing.T, d Detector, from, until time.Time, trip func() time
 	return now
 }
 
+// untilDead calls Step for a silent peer, and returns the Evidence at the end.
+func untilDead(d Detector) Evidence {
+	for {
+		now := d.Next()
+		action := d.Step(now)
+		if action == Dead {
+			return d.Evidence(now)
+		}
+	}
+}
+
 func none() time.Duration { return 0 }
 
 // brisk returns round trips that are short compared with the Method's Bound.
@@ -200,6 +211,9 @@ func TestConformClockThatWasNotSet(t *testing.T) {
 		d := m.Detector(time.Time{})
 		if got := d.Step(epoch); got == Dead || !d.Next().After(epoch) || d.Next().Sub(epoch) > m.Bound() {
 			t.Errorf("Step returns %v, Next %v", got, d.Next())
+		}
+		if e := d.Evidence(epoch); e.Silence != 0 || e.Pauses != 0 {
+			t.Errorf("the time before the clock was set counts: %+v", e)
 		}
 	})
 }

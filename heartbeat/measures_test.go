@@ -88,6 +88,27 @@ func TestDelays(t *testing.T) {
 	}
 }
 
+// A single loss disappears, but not always when the counts are first halved.
+func TestDelaysForgetARareLoss(t *testing.T) {
+	const limit = 100
+	longest := 0
+	for earlier := limit; earlier < 2*limit; earlier++ {
+		s := delays{limit: limit}
+		for range earlier {
+			s.add(time.Millisecond)
+		}
+		s.add(lost)
+		later := 0
+		for ; s.quantile(1) > time.Second && later < 2*limit; later++ {
+			s.add(time.Millisecond)
+		}
+		longest = max(longest, later)
+	}
+	if longest < limit*3/4 || longest > limit {
+		t.Errorf("a loss counts for up to %d answers, want about %d", longest, limit)
+	}
+}
+
 // fitTail finds the mean of exponential durations, and ignores a single outlier.
 func TestExtremes(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))

@@ -40,7 +40,7 @@ func TestObjectiveIsNeverNearer(t *testing.T) {
 					}
 					continue
 				}
-				for _, slow := range []time.Duration{time.Millisecond, within / 4, within, 10 * within} {
+				for _, slow := range []time.Duration{time.Millisecond, within / 4, within * 4 / 5, within, 10 * within} {
 					cfg, _ := o.Configure(func(d time.Duration) float64 {
 						if d < slow {
 							return 1

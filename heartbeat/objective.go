@@ -209,8 +209,14 @@ func (d *objective) Step(now time.Time) Action {
 	return action
 }
 
-// Promise returns the Promise of the current Config.
-func (d *objective) Promise() Promise { return d.promise }
+// Promise returns the Promise of the current Config, with the longer Bound after Calm(true).
+func (d *objective) Promise() Promise {
+	p := d.promise
+	if d.calm {
+		p.Bound, p.Broken = d.Schedule.Promise().Bound, true
+	}
+	return p
+}
 
 // chooseConfig changes the Config if the current one no longer meets the objective, or if another
 // one reduces the detection time or the number of probes by an eighth. Call it only after a
@@ -232,7 +238,9 @@ func (d *objective) chooseConfig() {
 		return
 	}
 	d.promise = promise
+	wasCalm := d.calm
 	d.Schedule = NewSchedule(next, d.lastHeard)
+	d.Calm(wasCalm)
 }
 
 // tails computes probabilities from the measurements.

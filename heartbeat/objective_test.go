@@ -91,6 +91,9 @@ func TestConfigureBroken(t *testing.T) {
 		if !p.Broken || p.Recurrence > 15*time.Minute || c.Bound() != p.Bound || c.Bound() > 9*time.Second || c.Bound() < 8*time.Second || c.Validate() != nil {
 			t.Errorf("%+v: %+v, promise %+v: want ten times the Bound, and Broken", o, c, p)
 		}
+		if !o.Datagrams && (c.Probes != 3 || c.Burst == 0) {
+			t.Errorf("%+v: want three probes and a Burst for a stream", c)
+		}
 	}
 }
 
@@ -139,11 +142,16 @@ func attend(d Detector, now time.Time, silences int, answer func(silence, probe 
 	return now
 }
 
+// after returns an argument for attend: each answer takes trip.
+func after(trip time.Duration) func(int, int) time.Duration {
+	return func(int, int) time.Duration { return trip }
+}
+
 // On a good network the objective sends fewer probes than Within, on a bad one more, and its
 // Promise is correct.
 func TestObjectiveLearns(t *testing.T) {
 	const ms = time.Millisecond
-	clean := func(int, int) time.Duration { return 20 * ms }
+	clean := after(20 * ms)
 	lossy := func(every int) func(int, int) time.Duration {
 		return func(silence, probe int) time.Duration {
 			if silence%every == 0 && probe == 0 {
@@ -217,7 +225,7 @@ func TestObjectivePeerPauses(t *testing.T) {
 func TestObjectiveIgnoresLocalPauses(t *testing.T) {
 	for _, name := range []string{"Step first", "read first", "Resumed"} {
 		d := Objective{Within: 2 * time.Second}.Detector(epoch).(*objective)
-		attend(d, epoch, 1000, func(int, int) time.Duration { return 20 * time.Millisecond })
+		attend(d, epoch, 1000, after(20*time.Millisecond))
 		want := d.silences
 		for range 50 {
 			now := d.Next()
@@ -243,7 +251,7 @@ func TestObjectiveIgnoresLocalPauses(t *testing.T) {
 // silence, and only several of them change the Config.
 func TestObjectiveSuccessor(t *testing.T) {
 	d := Objective{Within: 2 * time.Second}.Detector(epoch)
-	now := attend(d, epoch, 1000, func(int, int) time.Duration { return 20 * time.Millisecond })
+	now := attend(d, epoch, 1000, after(20*time.Millisecond))
 	want := d.Promise()
 	for i := range 6 {
 		for d.Step(now) != Dead {
@@ -260,6 +268,118 @@ func TestObjectiveSuccessor(t *testing.T) {
 	}
 	if got := d.Promise(); !got.Broken || got.Bound < 2*time.Second {
 		t.Errorf("after six false alarms the promise is %+v", got)
+	}
+}
+
+func TestObjectiveStartsLikeWithin(t *testing.T) {
+	got := untilDead(Objective{Within: time.Minute}.Detector(epoch))
+	want := untilDead(Within(time.Minute).Detector(epoch))
+	if got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// The first Recurrence is promised after minAnswers measurements. That shows how often a probe was measured.
+func TestObjectiveMeasuresAProbeAtMostOnce(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tt := range []struct {
+		name         string
+		beforeAnswer func(d Detector, now time.Time)
+		want         int
+	}{
+		{"other data arrives", Detector.Heard, 1},
+		{"an early Step", func(d Detector, now time.Time) { d.Step(now) }, 1},
+		{"a new connection", func(d Detector, now time.Time) { d.(Learner).Successor(now) }, 0},
+		{"a suspend", func(d Detector, now time.Time) {
+			d.Resumed(now)
+			d.Step(now)
+		}, 0},
+	} {
+		for _, datagrams := range []bool{false, true} {
+			d := Objective{Within: 2 * time.Second, Datagrams: datagrams}.Detector(epoch)
+			sent := d.Next()
+			d.Step(sent)
+			tt.beforeAnswer(d, sent.Add(ms))
+			d.Answered(sent, sent.Add(2*ms))
+			got := minAnswers
+			for ; got >= 0 && d.Promise().Recurrence == 0; got-- {
+				attend(d, sent, 1, after(ms))
+			}
+			if got != tt.want {
+				t.Errorf("%s, datagrams %v: %d measurements, want %d", tt.name, datagrams, got, tt.want)
+			}
+		}
+	}
+}
+
+// The answer that would lead to a new Config comes too late.
+func TestObjectiveStaysDead(t *testing.T) {
+	d := Objective{Within: 2 * time.Second}.Detector(epoch)
+	attend(d, epoch, minAnswers-1, after(time.Millisecond))
+	untilDead(d)
+	want := d.Promise()
+	d.Heard(d.Next())
+	if d.State() != StateDead || d.Promise() != want {
+		t.Errorf("%v with %+v, want dead with %+v", d.State(), d.Promise(), want)
+	}
+}
+
+func TestObjectiveOnASlowNetwork(t *testing.T) {
+	const trip = 300 * time.Millisecond
+	d := Objective{Within: 4 * time.Second}.Detector(epoch)
+	attend(d, epoch, 1000, after(trip))
+	sent := d.Next()
+	d.Step(sent)
+	if wait := d.Next().Sub(sent); wait < trip {
+		t.Errorf("the second probe follows after %v, before the answer can arrive", wait)
+	}
+}
+
+func TestObjectiveWaitsForTwoRoundTrips(t *testing.T) {
+	const trip = 600 * time.Millisecond
+	d := Objective{Within: 2 * time.Second, Recurrence: 10 * time.Second}.Detector(epoch)
+	attend(d, epoch, minAnswers, after(trip))
+	e := untilDead(d)
+	if wait := d.Next().Sub(e.FirstProbe); wait < 2*trip {
+		t.Errorf("dead %v after the first probe, with a round trip of %v", wait, trip)
+	}
+}
+
+func TestObjectivePromisesMoreWithMoreAnswers(t *testing.T) {
+	d := Objective{Within: 2 * time.Second}.Detector(epoch)
+	now := attend(d, epoch, 600, after(20*time.Millisecond))
+	before := d.Promise()
+	attend(d, now, chooseEvery, after(20*time.Millisecond))
+	if got := d.Promise(); got.Bound != before.Bound || got.Recurrence <= before.Recurrence {
+		t.Errorf("first %+v, then %+v", before, got)
+	}
+}
+
+// Hours of good answers must not hide that every fourth probe is lost.
+func TestObjectiveAdaptsSoon(t *testing.T) {
+	d := Objective{Within: 2 * time.Second}.Detector(epoch)
+	now := attend(d, epoch, 15_000, after(time.Millisecond))
+	attend(d, now, 2*chooseEvery, func(silence, probe int) time.Duration {
+		if silence%4 == 0 && probe == 0 {
+			return lost
+		}
+		return time.Millisecond
+	})
+	if p := d.Promise(); !p.Broken {
+		t.Errorf("still promises %+v", p)
+	}
+}
+
+func TestCalmObjectivePromisesItsRealBound(t *testing.T) {
+	for _, answers := range []int{0, minAnswers, 1000} { // it changes its Config meanwhile
+		d := Objective{Within: 2 * time.Second}.Detector(epoch)
+		d.(interface{ Calm(on bool) }).Calm(true)
+		attend(d, epoch, answers, after(time.Millisecond))
+		p := d.Promise()
+		silence := untilDead(d).Silence
+		if !p.Broken || p.Bound != silence || silence < 7*time.Second {
+			t.Errorf("%d answers: dead after %v, promised %+v", answers, silence, p)
+		}
 	}
 }
 

@@ -90,7 +90,12 @@ func (p Phi) Bound() time.Duration {
 // quantile returns a number n. A normally distributed value is more than n standard deviations above the mean with a
 // probability of 10^-Threshold.
 func (p Phi) quantile() float64 {
-	return math.Sqrt2 * math.Erfcinv(2*math.Pow(10, -p.Threshold))
+	// This is a binary search, because math.Erfcinv returns +Inf for a Threshold of 17 or more.
+	n, probability := 0.0, math.Pow(10, -p.Threshold)
+	for step := 16.0; step > 1e-12; step /= 2 {
+		n += math.Copysign(step, math.Erfc(n/math.Sqrt2)/2-probability)
+	}
+	return n
 }
 
 // allowedSilence returns the silence at which φ reaches Threshold. mean and deviation are in

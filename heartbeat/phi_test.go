@@ -27,12 +27,11 @@ func wantConfigError(t *testing.T, m Method, want string) {
 // The peer is dead when a normally distributed answer would be later with a probability of
 // 10^-Threshold. This is the definition of φ.
 func TestPhiThreshold(t *testing.T) {
-	for _, threshold := range []float64{0.1, 1, 3, 8, 12, 100} {
-		p := Phi{Threshold: threshold, Pause: -1, MinDeviation: time.Millisecond}.WithDefaults()
-		const mean, deviation = 1.0, 0.2
-		span := p.allowedSilence(mean, deviation, p.quantile()).Seconds()
+	for _, threshold := range []float64{0.1, 1, 3, 8, 12, 16, 17, 100} {
+		const mean, deviation = 4.0, 0.25 // with the default Pause, before anything was measured
+		span := Phi{Threshold: threshold}.Bound().Seconds()
 		later := 0.5 * math.Erfc((span-mean)/deviation/math.Sqrt2)
-		if got := -math.Log10(later); span > 1.003 && math.Abs(got-threshold) > threshold*1e-6 {
+		if got := -math.Log10(later); math.Abs(got-threshold) > threshold*1e-6 {
 			t.Errorf("threshold %v: φ is %v when the peer is dead", threshold, got)
 		}
 	}
@@ -79,6 +78,17 @@ func TestPhiLearnsFromAnswersAlone(t *testing.T) {
 	d.Answered(now, now.Add(2*time.Minute+time.Millisecond))
 	if got := d.Promise(); got != want {
 		t.Errorf("promises %+v after a suspend, want %+v", got, want)
+	}
+}
+
+func TestPhiIgnoresTimeInSuspend(t *testing.T) {
+	d := Phi{}.Detector(epoch)
+	now := attend(d, epoch, 10, after(time.Millisecond))
+	want := d.Promise()
+	d.Resumed(now.Add(time.Minute))
+	attend(d, now, 1, after(time.Millisecond))
+	if got := d.Promise(); got != want {
+		t.Errorf("promises %+v, want %+v", got, want)
 	}
 }
 

@@ -268,6 +268,17 @@ func TestCalm(t *testing.T) {
 	}
 }
 
+func TestResumedKeepsACalmSchedule(t *testing.T) {
+	d := NewSchedule(Default(), epoch)
+	d.Calm(true)
+	resumed := epoch.Add(time.Second)
+	d.Resumed(resumed)
+	e := untilDead(&d)
+	if e.Silence != d.Promise().Bound || !e.FirstProbe.Equal(resumed) {
+		t.Errorf("first probe after %v, dead after %v, promised %v", since(e.FirstProbe), e.Silence, d.Promise().Bound)
+	}
+}
+
 // Delivered omits burst probes only while it is called. All Steps are due at the usual times.
 func TestDelivered(t *testing.T) {
 	for deliveredSteps, want := range map[int]int{0: 12, 2: 11, 6: 8, 13: 3} {

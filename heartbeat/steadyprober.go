@@ -98,10 +98,7 @@ func (p *steadyProber) step(now time.Time) (action Action, paused bool) {
 	if now.Before(p.nextProbe) {
 		return None, paused
 	}
-	p.nextProbe = p.nextProbe.Add(p.interval)
-	if !p.nextProbe.After(now) { // this Step is a whole interval late
-		p.nextProbe = now.Add(p.interval)
-	}
+	p.nextProbe = p.nextProbe.Add(p.interval) // in the future, because maxLateness is less than interval
 	if p.probes == 0 {
 		p.firstProbe = now
 	}
