@@ -10,12 +10,15 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/guard"
 )
 
 // storeOnce writes a message to a stream, also through an election. With the ID, the stream keeps only one copy.
 func storeOnce(ctx context.Context, js jetstream.JetStream, subject, id, data string) error {
+	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	defer cancel()
 	_, err := guard.Repeat(ctx, js.Conn(), 250*time.Millisecond, func(ctx context.Context) (*jetstream.PubAck, error) {
 		return js.Publish(ctx, subject, []byte(data), jetstream.WithMsgID(id), jetstream.WithRetryAttempts(0))
 	})
@@ -53,8 +56,9 @@ func Example_pullHeartbeat() {
 
 		b.Kill(t)
 		b.Restart(t)
+		b.AwaitReconnect(t, brokertest.Within(stepLimit))
 		check(storeOnce(ctx, js, "orders.new", "order 1", "3 apples"))
-		fmt.Println(<-got)
+		fmt.Println(receive(t, got, "the order after the restart"))
 	})
 	// Output: 3 apples
 }

@@ -2,7 +2,6 @@ package guard_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
@@ -38,10 +38,15 @@ func TestDialOfTheManual(t *testing.T) {
 	nc := testenv.MustGet[*nats.Conn](t)(dial(b.URL()))
 	defer nc.Close()
 	testenv.Must(t, healthy(nc))
+	orders := make(chan *nats.Msg, 1)
+	testenv.MustGet[*nats.Subscription](t)(nc.ChanSubscribe("orders.>", orders))
+	b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(stepLimit))
 	b.Crash(t)
-	b.AwaitStale(t)
+	b.AwaitStale(t, brokertest.Within(stepLimit))
 	b.Restart(t)
-	b.AwaitReconnect(t)
+	b.AwaitReconnect(t, brokertest.Within(stepLimit))
+	b.Publish(t, "orders.new", []byte("3 apples"))
+	receive(t, orders, "the order after the crash")
 }
 
 // healthy is a function for a health check.
@@ -79,14 +84,13 @@ func Example_consumer() {
 
 		_, err = js.Publish(ctx, "orders.new", []byte("3 apples"))
 		check(err)
-		fmt.Println(<-got)
-		b.Crash(t)      // no FIN, no RST
-		b.AwaitStale(t) // the guard has noticed
+		fmt.Println(receive(t, got, "the first order"))
+		b.Crash(t)                                    // no FIN, no RST
+		b.AwaitStale(t, brokertest.Within(stepLimit)) // the guard has noticed
 		b.Restart(t)
-		for err = errors.New("not yet"); err != nil; { // a message that the old connection took is lost
-			_, err = js.Publish(ctx, "orders.new", []byte("2 pears"), jetstream.WithMsgID("order 2"))
-		}
-		fmt.Println(<-got)
+		b.AwaitReconnect(t, brokertest.Within(stepLimit))
+		check(storeOnce(ctx, js, "orders.new", "order 2", "2 pears"))
+		fmt.Println(receive(t, got, "the order after the crash"))
 	})
 	// Output:
 	// <nil>
@@ -122,22 +126,36 @@ func Example_keyValue() {
 
 		watcher, err := prices.Watch(ctx, "apples")
 		check(err)
-		fmt.Println(string((<-watcher.Updates()).Value()))
+		fmt.Println(string(receive(t, watcher.Updates(), "the first price").Value()))
 		b.Crash(t)
-		b.AwaitStale(t)
+		b.AwaitStale(t, brokertest.Within(stepLimit))
 		b.Restart(t)
-		<-resumed
+		receive(t, resumed, "the reconnect")
 		_, err = prices.PutString(ctx, "apples", "3 euros") // by anybody
 		check(err)
 		_ = watcher.Stop() // the server may have forgotten it
 		watcher, err = prices.Watch(ctx, "apples")
 		check(err)
-		fmt.Println(string((<-watcher.Updates()).Value()))
+		fmt.Println(string(receive(t, watcher.Updates(), "the price after the crash").Value()))
 		check(watcher.Stop())
 	})
 	// Output:
 	// 2 euros
 	// 3 euros
+}
+
+// stepLimit limits each wait, so that a broken program fails soon.
+const stepLimit = 40 * time.Second
+
+// receive returns the next value of c, which must arrive within stepLimit.
+func receive[T any](t testing.TB, c <-chan T, what string) (value T) {
+	t.Helper()
+	select {
+	case value = <-c:
+	case <-time.After(stepLimit):
+		t.Fatalf("waited %v for %s", stepLimit, what)
+	}
+	return value
 }
 
 // test replaces go test: the examples are the bodies of tests.
