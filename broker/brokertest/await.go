@@ -96,7 +96,7 @@ func (b *Broker) AwaitConnect(t testing.TB, bounds ...Bound) *Target {
 // its broker crashes. One filter of the consumer must cover subject, or the consumer must have none. It does not
 // count if the broker has refused the request, or if the stream stores no message to subject. After status 503,
 // as for a lost consumer, it counts again when a later request is accepted. AwaitSubscribers waits for that status
-// until 50 ms after a first request. Push consumers do not count.
+// until 50 ms after a first request, or 10 ns in virtual time. Push consumers do not count.
 //
 // The kit takes the filters, and the subjects of streams, from the answers of the JetStream API to any of its
 // clients. So one client must have created the consumer or looked it up, as client libraries do. The kit

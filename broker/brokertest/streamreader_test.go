@@ -205,14 +205,47 @@ func TestLateStatusRefusesAPullRequest(t *testing.T) {
 		go io.Copy(io.Discard, raw) // ends with raw
 		fmt.Fprint(raw, "CONNECT {\"headers\":true}\r\n")
 		testenv.MustGet[*nats.Subscription](t)(api.Subscribe(pull, func(*nats.Msg) {
-			time.AfterFunc(7*time.Millisecond, func() { fmt.Fprintf(raw, "HPUB %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", inbox) })
+			time.AfterFunc(3*time.Nanosecond, func() { fmt.Fprintf(raw, "HPUB %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", inbox) })
 		}))
 		const info = `{"type":"io.nats.jetstream.api.v1.consumer_info_response","stream_name":"ORDERS","name":"billing"}`
 		testenv.Must(t, api.Publish(inbox, []byte(info)))
 
 		wantFailure(t, "consumer billing of stream ORDERS without a filter", func(t testing.TB) {
-			b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(200*time.Millisecond))
+			b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(50*time.Nanosecond))
 		})
+	})
+}
+
+func TestLostConsumerInVirtualTime(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		js := apiOf(t, connectInMemory(t, b), "")
+		testenv.MustGet[natsjs.Stream](t)(js.CreateStream(t.Context(), natsjs.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))
+		consumer := createConsumer(t, js, natsjs.ConsumerConfig{Durable: "billing"})
+		testenv.Must(t, js.DeleteConsumer(t.Context(), "ORDERS", "billing"))
+		consume(t, consumer)
+
+		wantFailure(t, "status 503", func(t testing.TB) {
+			b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(time.Second))
+		})
+	})
+}
+
+// The wait for status 503 does not change the times that a test asserts in a bubble.
+func TestReaderHasExactTimesInVirtualTime(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		js := apiOf(t, connectInMemory(t, b, nats.PingInterval(time.Second), nats.ReconnectJitter(0, 0)), "")
+		testenv.MustGet[natsjs.Stream](t)(js.CreateStream(t.Context(), natsjs.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))
+		consume(t, createConsumer(t, js, natsjs.ConsumerConfig{Durable: "billing"}))
+		b.AwaitSubscribers(t, "orders.>", 1)
+
+		b.Crash(t)
+		b.AwaitStale(t)
+		b.Restart(t)
+		if r := b.AwaitReconnect(t); r.Noticed != 3*time.Second || r.Back != 5*time.Second {
+			t.Errorf("noticed after %v and back after %v, want 3s and 5s", r.Noticed, r.Back)
+		}
 	})
 }
 

@@ -106,6 +106,9 @@ func (p *Proxy) awaitReconnectAfter(ctx context.Context, a *affectedConns, name 
 			r.Noticed = max(r.Noticed, at.Sub(l.fault.at))
 		}
 	}
+	if p.cfg.InMemory { // refusalTime may have delayed the fault, but not the client's timers
+		r.Noticed, r.Back = r.Noticed.Round(time.Microsecond), r.Back.Round(time.Microsecond)
+	}
 	if limit > 0 && r.Back > limit && a == p.ownFault && p.backend == nil {
 		text := fmt.Sprintf("await reconnect: %s needed %s after %s, and the limit is %s", clientsText(len(lost), name), humantime.Seconds(r.Back), a.name, limit)
 		return Reconnect{}, p.errorLocked(text, recordsOf(lost), nil)
