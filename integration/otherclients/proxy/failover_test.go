@@ -94,7 +94,8 @@ func TestRestart(t *testing.T) {
 		c.awaitFlows(t, time.Time{}, coreFlows...)
 	}
 	p.stop()
-	for _, s := range servers {
+	// The clients' server is the last. Otherwise a kill could cut their next login, which nats.go reports as an error.
+	for _, s := range slices.Backward(servers[:]) {
 		s.Process.Kill()
 	}
 	for _, c := range clients {
