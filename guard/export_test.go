@@ -13,6 +13,7 @@ import (
 	"vigil/guard/internal/natsprivate"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/search"
+	"vigil/internal/testsupport/testenv"
 )
 
 // PausedWaitOf returns how long the guard would wait for a pause of the server in use.
@@ -35,7 +36,12 @@ func SimulateUnknownRelease(t *testing.T) {
 	t.Cleanup(func() { checkRelease = natsprivate.CheckWrites })
 }
 
-// TryLogin makes a trial login at address, with the options of nc.
+// AwaitConn waits until the guard has nc. nats.go passes it to a handler, which can run after Connect has returned.
+func AwaitConn(t *testing.T, nc *nats.Conn) {
+	testenv.Eventually(t, "the guard has the connection", guardOf(nc).hasConnected)
+}
+
+// TryLogin makes a trial login at address, with the options of nc. Call AwaitConn first.
 func TryLogin(ctx context.Context, nc *nats.Conn, address string) error {
 	target := search.Target{URL: &url.URL{Scheme: "nats", Host: address}, Address: address}
 	r := recheck{guard: guardOf(nc), dial: new(net.Dialer).DialContext, target: target, needsLogin: true}

@@ -47,6 +47,7 @@ func TestReportDoesNotProlongALogin(t *testing.T) {
 	guarded, err := nats.Connect(startServer(t, server.Options{}).ClientURL(), nats.Timeout(patience), guard.Option(guard.Config{}))
 	testenv.Must(t, err)
 	defer guarded.Close()
+	guard.AwaitConn(t, guarded)
 	for name, connect := range map[string]func(ctx context.Context, address string) error{
 		"nats.Timeout": func(_ context.Context, address string) error {
 			_, err := nats.Connect(address, nats.Timeout(timeout), guard.Option(guard.Config{}))
