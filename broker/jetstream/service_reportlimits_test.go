@@ -71,9 +71,9 @@ func TestMonitoringAtALimit(t *testing.T) {
 				t.Errorf("the free disk space is 0: %v", isZero)
 			}
 
-			streams.leftOut.Store(true) // the limit must not hide a failure
-			awaitSummary(t, addr, "critical", "1 client: a stored stream is not served: see the log, "+c.want+" at "+c.limit)
-			streams.leftOut.Store(false)
+			streams.fileWaits.long.Add(1) // the limit must not hide a failure
+			awaitSummary(t, addr, "critical", "1 client: the store waits for a file that another program has open: see the log, "+c.want+" at "+c.limit)
+			streams.fileWaits.long.Add(-1)
 
 			testenv.Must(t, stream.Purge(t.Context()))
 			awaitSummary(t, addr, "ok", "1 client, no problem found")
