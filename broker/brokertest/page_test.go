@@ -120,13 +120,20 @@ func TestDefaultsTakeSixMinutes(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		b.AwaitConnect(t)
+		orders := make(chan string, 1)
+		if _, err := nc.Subscribe("orders.>", func(m *nats.Msg) { orders <- string(m.Data) }); err != nil {
+			t.Fatal(err)
+		}
+		soon := brokertest.Within(30 * time.Second)
+		b.AwaitSubscribers(t, "orders.>", 1, soon)
+
 		b.Crash(t)
 		b.AwaitStale(t, brokertest.Within(7*time.Minute))
 		b.Restart(t)
-		if r := b.AwaitReconnect(t); r.Noticed != 6*time.Minute {
+		if r := b.AwaitReconnect(t, soon); r.Noticed != 6*time.Minute {
 			t.Errorf("noticed after %v", r.Noticed)
 		}
+		checkReceives(t, b, orders)
 	})
 }
 
