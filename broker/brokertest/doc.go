@@ -69,8 +69,7 @@
 // began. With [By] they wait only for the clients with one name. In a cluster, each wait sees the
 // clients of all servers.
 //
-// A client counts as connected from the PONG for its first PING. So a client that you write yourself must send
-// a PING after CONNECT and before any SUB, as nats.go does. Otherwise these two waits can overlook it.
+// A client counts as connected once the broker has handled its first PING or SUB.
 //
 // Limit each wait with [Within]. Otherwise it lasts until the test's deadline, and a client that needs
 // minutes passes. End the test with a message that must arrive: a client can be subscribed and read nothing.

@@ -64,6 +64,36 @@ func TestAwaitStaleWaitsForAll(t *testing.T) {
 	})
 }
 
+// A subscriber that never sends a PING cannot detect a crash. The waits must not overlook it beside another client.
+func TestWaitsCountASubscriberWithoutPings(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		subscribe := func() {
+			c := wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+			c.wantPrefix("INFO {")
+			c.say("CONNECT {\"name\":\"deaf\",\"verbose\":false}\r\nSUB orders.> 1\r\n")
+			b.AwaitSubscribers(t, "orders.>", 1, brokertest.By("deaf"))
+		}
+		stale := func(t testing.TB, within brokertest.Bound) { b.AwaitStale(t, within) }
+		reconnect := func(t testing.TB, within brokertest.Bound) { b.AwaitReconnect(t, within) }
+		quick := scripted(t, b, "quick")
+		subscribe()
+
+		b.Crash(t)
+		quick.Conn.Close()
+		if passes(t, stale) {
+			t.Error("AwaitStale passed although the subscriber has not noticed")
+		}
+		b.Restart(t)
+		scripted(t, b, "quick")
+		if passes(t, reconnect) {
+			t.Error("AwaitReconnect passed although the subscriber is not back")
+		}
+		subscribe()
+		b.AwaitReconnect(t, brokertest.Within(time.Minute))
+	})
+}
+
 // The timeline names clients that did not notice the crash before the restarted host reset their
 // connection.
 func TestTimelineTellsWhoDidNotNotice(t *testing.T) {

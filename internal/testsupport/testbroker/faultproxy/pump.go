@@ -73,6 +73,7 @@ func (c *conn) takeAnswers(data []byte) []byte {
 		c.proxy.catalog.learn(ops[i].apiAnswer)
 	}
 	if slices.Contains(isAdded, true) {
+		c.recordHandshakeLocked(now) // a client may subscribe before its first PING, or send none
 		c.proxy.notifyLocked()
 	}
 	c.cond.Broadcast() // for awaitPongs
@@ -289,11 +290,8 @@ func (c *conn) recordSending(d Direction, ops []operation) (delivered []int) {
 		if ops[i].isChecked {
 			c.cond.Broadcast() // awaitSpace may read ahead now
 		}
-		if ops[i].kind == wire.Pong && d == FromBroker && c.rec.handshakeNumber == 0 {
-			c.proxy.handshakes++
-			c.rec.handshakeNumber = c.proxy.handshakes
-			c.rec.handshakeAt = now
-			c.rec.delayed = c.releasedAt.After(c.rec.opened) // a fault held data back during the handshake
+		if ops[i].kind == wire.Pong && d == FromBroker {
+			c.recordHandshakeLocked(now)
 		}
 		if ops[i].kind == wire.Connect && c.heldLocked() && !c.proxy.silentLocked() {
 			c.proxy.matchRedialLocked(c) // a fault of this client ends the handshake here
@@ -307,6 +305,18 @@ func (c *conn) recordSending(d Direction, ops []operation) (delivered []int) {
 		}
 	}
 	return delivered
+}
+
+// recordHandshakeLocked is called for a PONG, which shows that the broker has accepted the login. Only the first call counts.
+func (c *conn) recordHandshakeLocked(now time.Time) {
+	if c.rec.handshakeNumber != 0 {
+		return
+	}
+	c.proxy.handshakes++
+	c.rec.handshakeNumber = c.proxy.handshakes
+	c.rec.handshakeAt = now
+	c.rec.delayed = c.releasedAt.After(c.rec.opened) // a fault held data back during the handshake
+	c.rec.isLoggedIn = c.rec.clientPings.sent == 0   // otherwise the client waits for its PONG
 }
 
 // hasSubOrConnect reports whether ops contains a SUB, UNSUB or CONNECT. Methods that wait for a client,

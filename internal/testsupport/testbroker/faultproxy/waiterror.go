@@ -184,7 +184,7 @@ func explainMissing(missing, free []lostConn) string {
 // "" without such a connection.
 func (p *Proxy) explainUnusedLocked(missing []lostConn) string {
 	for _, r := range p.openLocked() {
-		isUnused := r.gotPong && !r.noticed() && !r.mayBeInUse()
+		isUnused := r.isLoggedIn && !r.noticed() && !r.mayBeInUse()
 		if isUnused && slices.ContainsFunc(missing, func(l lostConn) bool { return l.name == r.name }) {
 			return "; " + r.describe() + " has logged in, but does not use that connection yet"
 		}
