@@ -64,7 +64,7 @@ func TestAwaitStaleWaitsForAll(t *testing.T) {
 	})
 }
 
-// A subscriber that never sends a PING cannot detect a crash. The waits must not overlook it beside another client.
+// A subscriber that never sends a PING cannot detect a crash. The waits must not overlook it if another client passes.
 func TestWaitsCountASubscriberWithoutPings(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
