@@ -94,6 +94,30 @@ func TestWaitsCountASubscriberWithoutPings(t *testing.T) {
 	})
 }
 
+// The broker's answer to a SUB completes no login while a fault holds the connection's data back.
+func TestHeldLoginWithASubIsNoConnection(t *testing.T) {
+	for _, lines := range []string{"PING\r\nSUB a 1\r\n", "SUB a 1\r\nPING\r\n", "SUB a 1\r\n"} {
+		virtualtime.Test(t, func(t *testing.T) {
+			b := brokertest.Start(t)
+			redial := func() {
+				c := wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
+				c.wantPrefix("INFO {")
+				c.say("CONNECT {\"name\":\"worker\",\"verbose\":false}\r\n" + lines)
+				synctest.Wait()
+			}
+			scripted(t, b, "worker").subscribe("a")
+			b.Client("worker").BlackHole(t, brokertest.FromBroker)
+			redial() // the worker need not replace this attempt
+
+			b.Crash(t)
+			b.Restart(t)
+			redial() // this one counts after Heal
+			b.Client("worker").Heal(t)
+			b.AwaitReconnect(t, brokertest.Within(3*time.Second))
+		})
+	}
+}
+
 // The timeline names clients that did not notice the crash before the restarted host reset their
 // connection.
 func TestTimelineTellsWhoDidNotNotice(t *testing.T) {

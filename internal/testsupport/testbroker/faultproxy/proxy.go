@@ -314,6 +314,7 @@ func (p *Proxy) updateConnsLocked() {
 		if held := c.heldLocked(); held != c.held {
 			c.held, c.releasedAt = held, time.Now()
 		}
+		c.recordLoginBySubLocked(time.Now())
 		c.cond.Broadcast()
 	}
 	p.notifyLocked()

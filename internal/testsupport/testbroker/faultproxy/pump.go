@@ -73,7 +73,8 @@ func (c *conn) takeAnswers(data []byte) []byte {
 		c.proxy.catalog.learn(ops[i].apiAnswer)
 	}
 	if slices.Contains(isAdded, true) {
-		c.recordHandshakeLocked(now) // a client may subscribe before its first PING, or send none
+		c.rec.hasSubAnswer = true
+		c.recordLoginBySubLocked(now)
 		c.proxy.notifyLocked()
 	}
 	c.cond.Broadcast() // for awaitPongs
@@ -317,6 +318,15 @@ func (c *conn) recordHandshakeLocked(now time.Time) {
 	c.rec.handshakeAt = now
 	c.rec.delayed = c.releasedAt.After(c.rec.opened) // a fault held data back during the handshake
 	c.rec.isLoggedIn = c.rec.clientPings.sent == 0   // otherwise the client waits for its PONG
+}
+
+// recordLoginBySubLocked is for a client that subscribes before its first PING, or sends none. Like a PONG, the answer to
+// its SUB does not count while a fault holds data back.
+func (c *conn) recordLoginBySubLocked(now time.Time) {
+	isDue := c.rec.hasSubAnswer && c.rec.handshakeNumber == 0
+	if isDue && c.state == stateOpen && !c.heldLocked() && !c.clientClosedLocked() {
+		c.recordHandshakeLocked(now)
+	}
 }
 
 // hasSubOrConnect reports whether ops contains a SUB, UNSUB or CONNECT. Methods that wait for a client,
