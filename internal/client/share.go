@@ -30,3 +30,11 @@ type Shared struct {
 	Client      *Client
 	InboxPrefix string
 }
+
+// Getter returns the client of the publisher that embeds it. With a ShareFunc, publisher.From would accept a publisher.
+type Getter func() *Client
+
+func (g Getter) getClient() *Client { return g() }
+
+// OfPublisher returns the client of p, a *publisher.Publisher.
+func OfPublisher(p interface{ getClient() *Client }) *Client { return p.getClient() }
