@@ -274,6 +274,7 @@ type Challenger interface {
 }
 
 // Password is the Proof of a user with a plain password. It is compared in constant time.
+// For a bcrypt hash, use package login.
 type Password string
 
 // Proves reports whether the client's password is correct.
@@ -302,7 +303,7 @@ type NoPassword struct{}
 func (NoPassword) Proves(c *Credentials) bool { return c.Password == "" }
 
 // Token is the Proof of a user who logs in with a token and without a name. It is
-// compared in constant time.
+// compared in constant time. For a bcrypt hash, use package login.
 type Token string
 
 // Proves reports whether the client's token is correct. An empty token never is.

@@ -48,6 +48,7 @@ const (
 	// Config.RoutedProbe or subscriber.Redundant, or if Replay or Store reach JetStream only through another server.
 	CauseNotDelivering
 	// CauseStale, stale: the broker does not answer, and the kernel's data is missing or shows no reason.
+	// To test for any stale connection, call [Cause.Stale].
 	CauseStale
 	// CauseServerError: the broker reported an error with -ERR and closed the connection. Loss.Text has the error.
 	CauseServerError

@@ -41,4 +41,15 @@
 //     the client's program.
 //   - Vigil's broker reports how long a PING has been unanswered. It sends silent clients a PING every 10 s, so a
 //     stopped program is alive there for about 15 s, and then deaf. Without subscriptions, it is only quiet.
+//
+// # The files
+//
+//	queries   snapshot, query, monitoring, connection, streamlist, socket, trace, probe;
+//	          sizes keeps answers small that may cross a leaf connection
+//	findings  diagnose and examine begin; absence, unseen and untraced limit what a report may claim
+//	clients   subscribers, clientstate, disconnects, successors, second, permissions, rules
+//	subjects  targets, rename, shares, variants, similar
+//	servers   servers, routes, links, leafs, reach
+//	streams   streams, consumers, limits
+//	output    report, text, printable; overview, rates and streamstate for the web page
 package doctor

@@ -43,7 +43,7 @@ func limitFlags(cfg *broker.Config) *pflag.FlagSet {
 	add("ping_max", numbers.limit(&cfg.PingMax, std.PingMax, 1, nil).upTo(maxPings),
 		"close a client if this many PINGs are unanswered when the next one is due")
 	add("memory_budget", sizes.limit(&cfg.MemoryBudget, 0, 1, &minusOne),
-		"maximum memory for all clients together; above it, the broker closes the clients that use most. 0 is no limit; by default a quarter of the machine's memory")
+		"maximum memory for all clients together; above it, the broker closes the clients that use most. 0 is no limit; by default a quarter of the machine's or container's memory, and 1 GiB on macOS and Windows")
 	add("handshake_timeout", durations.limit(&cfg.HandshakeTimeout, std.HandshakeTimeout, 1, &minusOneTime),
 		"close a new client if its first operation is not complete within this time; 0 is no limit")
 	grace := durations.limit(&cfg.LameDuckGrace, std.LameDuckGrace, 1, &minusOneTime)

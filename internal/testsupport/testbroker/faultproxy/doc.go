@@ -53,4 +53,12 @@
 // Config.DropPackets avoids this on Linux: a filter on the proxy's own sockets drops the clients' packets
 // before TCP sees them. Then nothing is acknowledged, and dials get no answer. New kernels allow such a
 // filter only with CAP_NET_ADMIN.
+//
+// # The files
+//
+//	forwarding  proxy, config, cluster, listener, conn, clientconn, pump, dataqueue, chanlock
+//	faults      fault, activefaults, affected, lostconn
+//	observing   tap, record, subscription, subcheck, streamreader, inbox, reports
+//	waits       await, awaitstale, awaitreconnect; waiterror, timeline and transcript explain a failure
+//	messages    publish, publisherconn, messages, delivery
 package faultproxy
