@@ -100,6 +100,7 @@ func TestReplyAtATerminal(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 	c.stderr.awaitText(t, "began 1000")
+	time.Sleep(500 * time.Millisecond) // an earlier signal could count as a copy of the first one
 	interrupt()
 	c.wantStatus(t, 130)
 	// The timeout gives the same output and status as the second signal. Only the time differs, and

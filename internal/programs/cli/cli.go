@@ -10,13 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"runtime"
 	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 	"unicode/utf8"
 
@@ -168,9 +166,8 @@ func usageStatusOf(cmd *cobra.Command) int {
 // standard error. SIGINT and SIGTERM cancel the command's context; a second signal ends the process.
 // If an error comes from the deadline of a context, the status is Timeout.
 func Run(root *cobra.Command) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := untilFirstSignal()
 	defer stop()
-	context.AfterFunc(ctx, stop) // catch only the first signal, so that a second one ends the process
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(flagError)
 	explainArgs(root)

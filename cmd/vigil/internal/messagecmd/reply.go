@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -218,7 +216,7 @@ func (f *replyFlags) answerAll(ctx context.Context, sub *subscriber.Subscriber, 
 // drain unsubscribes and waits until the delivered requests are answered, drainTimeout is over, or the
 // user sends a second signal. Then it calls cancel, which ends the loop of answerAll.
 func (f *replyFlags) drain(sub *subscriber.Subscriber, s *subscriber.Subscription, cancel func()) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := cli.UntilSecondSignal()
 	defer stop()
 	ctx, end := context.WithTimeout(ctx, drainTimeout)
 	defer end()
