@@ -88,8 +88,8 @@ const reportEvery = time.Second
 
 // showReports updates the report on a terminal every second. The caller must call end, which stops the
 // updates and prints the last report. With --json, or without a terminal, this is the only report.
-func (p *printer) showReports() (end func()) {
-	show := func(prefix string) {
+func (p *printer) showReports() (end func() error) {
+	show := func(prefix string) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		text := p.report.text()
@@ -101,11 +101,12 @@ func (p *printer) showReports() (end func()) {
 		}
 		p.out.WriteString(text)
 		if err := p.out.Flush(); err != nil {
-			p.flags.PrintNote(time.Now(), "write the report: "+err.Error())
+			return fmt.Errorf("write the report: %w", err)
 		}
+		return nil
 	}
 	if !p.terminal || p.flags.JSON {
-		return func() { show("") }
+		return func() error { return show("") }
 	}
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	// Stops when end is called, which waits for it.
@@ -116,15 +117,15 @@ func (p *printer) showReports() (end func()) {
 		for {
 			select {
 			case <-ticker.C:
-				show(output.ClearScreen)
+				_ = show(output.ClearScreen) // p.out keeps an error, so end returns it
 			case <-stop:
 				return
 			}
 		}
 	}()
-	return func() {
+	return func() error {
 		close(stop)
 		<-stopped
-		show(output.ClearScreen)
+		return show(output.ClearScreen)
 	}
 }
