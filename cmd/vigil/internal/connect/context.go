@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"syscall"
 	"unicode/utf8"
 
 	"vigil/auth"
@@ -46,6 +47,14 @@ func selectedContext(dir string) (string, error) {
 	return cli.Unquoted(string(text)), err
 }
 
+// isInUnusableHome reports whether dir is in a $HOME that cannot be entered or is no directory. A service often has
+// root's, or /dev/null.
+func isInUnusableHome(dir string) bool {
+	home := filepath.Clean(os.Getenv("HOME")) + "/"
+	_, err := os.Stat(home + ".") // the dot needs the permission to enter
+	return strings.HasPrefix(dir, home) && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
+}
+
 // contextNames returns the names of all contexts.
 func contextNames() []string {
 	dir, err := contextDir()
@@ -68,7 +77,7 @@ func contextNames() []string {
 // loadContext returns the context with this name or file. If name is "", it returns the selected context,
 // or empty settings if none is selected. If the selected context does not exist, loadContext returns an
 // error. But if haveURL is true, it returns empty settings: the user has named a server in another way,
-// so no context is needed.
+// so no context is needed. The same applies if $HOME is unusable.
 func loadContext(name string, haveURL bool) (Settings, error) {
 	if strings.EqualFold(filepath.Ext(name), contextSuffix) {
 		if info, err := os.Stat(name); err == nil && !info.IsDir() {
@@ -84,6 +93,9 @@ func loadContext(name string, haveURL bool) (Settings, error) {
 	}
 	named := name != ""
 	if !named {
+		if haveURL && isInUnusableHome(dir) {
+			return Settings{}, nil
+		}
 		if name, err = selectedContext(dir); name == "" || err != nil {
 			return Settings{}, err
 		}

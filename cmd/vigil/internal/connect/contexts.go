@@ -229,11 +229,11 @@ func contextShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:               "show [NAME]",
 		Aliases:           []string{"info"},
-		Short:             "Show a context, by default the selected one, without its secrets",
+		Short:             "Show a context, by default $NATS_CONTEXT or the selected one, without its secrets",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeContexts,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := loadContext(strings.Join(args, ""), false)
+			s, err := loadContext(cmp.Or(strings.Join(args, ""), os.Getenv("NATS_CONTEXT")), false)
 			if err != nil {
 				return err
 			}

@@ -118,3 +118,14 @@ func read(t *testing.T, path string) string {
 	}
 	return string(text)
 }
+
+func TestShowUsesTheContextOfTheVariable(t *testing.T) {
+	writeContexts(t, "test", map[string]string{"test": `{"url":"nats://test"}`, "prod": `{"url":"nats://prod"}`})
+	t.Setenv("NATS_CONTEXT", "prod")
+	for line, want := range map[string]string{"context|show": "nats://prod", "context|show|test": "nats://test"} {
+		got, err := runInProcess(t, line)
+		if err != nil || !strings.Contains(got, want) {
+			t.Errorf("%s: %q, %v; want %s", line, got, err, want)
+		}
+	}
+}
