@@ -1,70 +1,114 @@
+//go:build slow
+
 package docs
 
 import (
+	"bufio"
 	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
-	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testsupport/testenv"
-	"vigil/publisher"
-	"vigil/subscriber"
 )
 
-// docs/go.md shows a part of addJob, word for word: see TestGoOfThePages.
-func addJob(ctx context.Context, url string) error {
-	pub, err := publisher.Connect(ctx, url, publisher.Config{})
-	if err != nil {
-		return err
-	}
-	defer pub.Close()
-	_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: "JOBS", Subjects: []string{"jobs.>"}, MaxAge: 7 * 24 * time.Hour})
-	if err != nil {
-		return err
-	}
-	_, err = pub.Store(ctx, "jobs.mail", []byte("hello"))
-	return err
+// aroundFragments makes a program of the page's fragments. Its argument selects the part to run.
+const aroundFragments = `package main
+
+import ("context"; "fmt"; "log"; "os"; "vigil/publisher"; "vigil/subscriber")
+
+var ctx, url = context.Background(), "nats://127.0.0.1:4222"
+
+func main() {
+	parts := map[string]func() error{"subscribe": subscribe, "publish": publish, "durable": durable}
+	check(parts[os.Args[1]]())
 }
 
-func TestAddJob(t *testing.T) {
+func check(err error) { if err != nil { log.Fatal(err) } }
+
+func handle(m *subscriber.Msg) { fmt.Println(string(m.Data)) }
+
+func subscribe() error { %s return err }
+
+func publish() error { %s check(err); %s return err }
+
+func durable() error {
+	sub, connectErr := subscriber.Connect(ctx, url, subscriber.Config{})
+	check(connectErr)
+	%s check(err)
+	select {}
+}
+`
+
+// A reader can follow docs/go.md from top to bottom, at one broker. The code and the commands come from the page.
+func TestGoPageInOrder(t *testing.T) {
 	t.Parallel()
+	shown := blocks(readFile(t, workerPage), "go", "sh")
+	if len(shown) != 7 {
+		t.Fatalf("%s has %d blocks, but this test follows 7", workerPage, len(shown))
+	}
+	subscribe, publish, store, worker, runWorker, durable, workQueue := shown[0], shown[1], shown[2], shown[3], shown[4], shown[5], shown[6]
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	fragments := buildProgram(t, fmt.Sprintf(aroundFragments, subscribe, publish, store, durable), b.URL())
+	workerProgram := buildProgram(t, worker, b.URL())
+	vigil := filepath.Join(t.TempDir(), "vigil.exe")
+	runGo(t, "build", "-ldflags=-s -w", "-o", vigil, "../cmd/vigil")
+
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	testenv.Must(t, addJob(ctx, b.URL()))
-}
-
-// docs/go.md shows a part of bill, word for word.
-func bill(sub *subscriber.Subscriber, handle func(*subscriber.Msg)) error {
-	inOrder := subscriber.Replay(subscriber.Durable("billing"), subscriber.FromBeginning())
-	_, err := sub.SubscribeFunc("orders.>", handle, inOrder)
-	return err
-}
-
-func TestNewDurableGetsAnEarlierOrder(t *testing.T) {
-	t.Parallel()
-	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	store(t, b, "ORDERS", "orders", "3 apples")
-	sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{KeepTrying: true})
-	testenv.Must(t, err)
-	defer sub.Close()
-	orders := make(chan string, 1)
-	testenv.Must(t, bill(sub, func(m *subscriber.Msg) { orders <- string(m.Data) }))
-	if got := testenv.Await(t, "the order", orders); got != "3 apples" {
-		t.Errorf("got %q", got)
+	run := func(program string, args ...string) {
+		t.Helper()
+		if out, err := exec.CommandContext(ctx, program, args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
 	}
+	follow := func(commands string) {
+		for line := range strings.Lines(commands) {
+			args := append(strings.Fields(line)[1:], "--server", b.URL())
+			switch {
+			case line == "go run .\n":
+				awaitJobs := startPrinter(ctx, t, workerProgram)
+				awaitJobs("hello", "hello")
+			case strings.HasPrefix(line, "nats "):
+				checkLosesNoJob(t, b)
+			case strings.HasPrefix(line, "vigil stream rm "):
+				run(vigil, append(args, "--force")...) // a reader confirms at the terminal
+			default:
+				run(vigil, args...)
+			}
+		}
+	}
+
+	awaitOrders := startPrinter(ctx, t, fragments, "subscribe")
+	b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(testenv.Patience))
+	run(fragments, "publish")
+	awaitOrders("orders.new: 3 apples")
+	follow(runWorker)
+	awaitEarlierJobs := startPrinter(ctx, t, fragments, "durable")
+	awaitEarlierJobs("hello", "hello")
+	follow(workQueue)
 }
 
-// store creates a stream for the subjects below prefix, with one message.
-func store(t *testing.T, b *brokertest.Broker, stream, prefix, data string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
-	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{KeepTrying: true})
+// startPrinter starts a program. await checks its first lines of output, and then kills it.
+func startPrinter(ctx context.Context, t *testing.T, path string, args ...string) (await func(lines ...string)) {
+	program := exec.CommandContext(ctx, path, args...)
+	program.Stderr = t.Output()
+	stdout, err := program.StdoutPipe()
 	testenv.Must(t, err)
-	defer pub.Close()
-	_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: stream, Subjects: []string{prefix + ".>"}})
-	testenv.Must(t, err)
-	_, err = pub.Store(ctx, prefix+".new", []byte(data))
-	testenv.Must(t, err)
+	testenv.Must(t, program.Start())
+	kill := func() { _, _ = program.Process.Kill(), program.Wait() }
+	t.Cleanup(kill)
+	return func(lines ...string) {
+		t.Helper()
+		defer kill()
+		output := bufio.NewReader(stdout)
+		for _, want := range lines {
+			if got, err := output.ReadString('\n'); got != want+"\n" {
+				t.Fatalf("the program prints %q, %v; want %q", got, err, want)
+			}
+		}
+	}
 }

@@ -13,6 +13,9 @@ import (
 // repository has the files of the module. All names of files in these tests are relative to it.
 var repository = os.DirFS("..")
 
+// workerPage has one complete file, a worker. TestGoPageInOrder runs all its blocks.
+const workerPage = "docs/go.md"
+
 // pages returns the pages for users.
 func pages(t *testing.T) []string {
 	t.Helper()
@@ -83,6 +86,9 @@ func TestGoOfThePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, page := range pages(t) {
+		if page == workerPage {
+			continue
+		}
 		for _, block := range blocks(readFile(t, page), "go") {
 			if !isComplete(block) && !slices.ContainsFunc(tests, func(test string) bool { return strings.Contains(test, unindented(block)) }) {
 				t.Errorf("%s: this block is not in any test:\n%s", page, block)

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,14 +24,12 @@ import (
 func TestProgramsOfThePages(t *testing.T) {
 	for _, page := range pages(t) {
 		for i, block := range blocks(readFile(t, page), "go") {
-			if !isComplete(block) {
+			if !isComplete(block) || page == workerPage {
 				continue
 			}
 			t.Run(fmt.Sprint(page, "#", i), func(t *testing.T) {
 				t.Parallel()
 				switch {
-				case page == workerPage:
-					checkWorker(t, block)
 				case page == "docs/testing.md":
 					checkTestOfTheWorker(t, block)
 				case strings.Contains(block, "\nfunc Test"):
@@ -43,28 +42,9 @@ func TestProgramsOfThePages(t *testing.T) {
 	}
 }
 
-// workerPage begins with a worker, and has no other complete file.
-const workerPage = "docs/go.md"
-
-// checkWorker runs the worker. It must print a job that was stored before its start.
-func checkWorker(t *testing.T, text string) {
-	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	store(t, b, "JOBS", "jobs", "hello")
-	binary := buildProgram(t, text, b.URL())
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
-	program := exec.CommandContext(ctx, binary)
-	stdout, err := program.StdoutPipe()
-	testenv.Must(t, err)
-	testenv.Must(t, program.Start())
-	defer func() { _, _ = program.Process.Kill(), program.Wait() }()
-	if line, err := bufio.NewReader(stdout).ReadString('\n'); line != "hello\n" {
-		t.Errorf("the worker prints %q, %v", line, err)
-	}
-}
-
 func checkTestOfTheWorker(t *testing.T, test string) {
-	worker := save(t, "main.go", blocks(readFile(t, workerPage), "go")[0])
+	shown := blocks(readFile(t, workerPage), "go")
+	worker := save(t, "main.go", shown[slices.IndexFunc(shown, isComplete)])
 	testFile := filepath.Join(filepath.Dir(worker), "main_test.go")
 	testenv.Must(t, os.WriteFile(testFile, []byte(test), 0o644))
 	runGo(t, "test", "-ldflags=-s -w", worker, testFile)
