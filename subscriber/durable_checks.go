@@ -3,6 +3,7 @@ package subscriber
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"vigil/internal/jsapi"
@@ -73,6 +74,11 @@ func (c *streamChecks) ackPurged(ctx context.Context, caller jsclient.Caller) {
 	}
 	stream, err := r.source.StreamInfo(ctx, caller, r.StreamName())
 	if err != nil || stream.State.Holes() == 0 || stream.State.Holes() > maxPurgedHoles {
+		return
+	}
+	// nats-server 2.10 closes no leaf connection for a long list, and its reader would wait for good.
+	acceptsAnySize := strings.HasPrefix(r.client.Status().ServerVersion, "2.10.")
+	if !acceptsAnySize && !r.api.MayList(holeListSize(&stream.State)) {
 		return
 	}
 	// A refused ack would fail the reader, but the empty one does not. Its refusal arrives before the

@@ -3,6 +3,7 @@ package subscriber
 //vigil:pure
 
 import (
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,11 @@ const (
 	// maxPurgedHoles limits the list of the stream's holes to less than the default max_payload.
 	maxPurgedHoles = 50_000
 )
+
+// holeListSize returns the maximum size of the list of a stream's holes, in bytes.
+func holeListSize(s *jsapi.StreamState) int {
+	return int(s.Holes()) * len(strconv.FormatUint(s.LastSeq, 10)+",")
+}
 
 // purgeCheck decides when a waiting reader looks for purged messages. After the purge of a subject,
 // nats-server 2.10 still waits for their acks, but never delivers them again.

@@ -98,6 +98,9 @@ func (r *replay) continueDurable(
 // maxListedSubjects limits the size of an answer with the subjects that match a wildcard.
 const maxListedSubjects = 10_000
 
+// listedSubjectSize is a high estimate of the bytes for one subject in that answer.
+const listedSubjectSize = 512
+
 // findLastAcked reports whether the stream provably has the last acked message and all later ones.
 // Only a new run that reads some subjects needs that, and only after the stream has removed messages.
 func (r *replay) findLastAcked(
@@ -105,7 +108,8 @@ func (r *replay) findLastAcked(
 ) (bool, error) {
 	state := &stream.State
 	isNeeded := !r.HasPosition() && !stream.Config.IsEachSequenceIn(r.sub.subject) && state.Removed() > 0
-	isTooLarge := state.NumSubjects > maxListedSubjects && strings.ContainsAny(r.sub.subject, "*>")
+	hasMany := state.NumSubjects > maxListedSubjects || !r.api.MayList(state.NumSubjects*listedSubjectSize)
+	isTooLarge := hasMany && strings.ContainsAny(r.sub.subject, "*>")
 	if !isNeeded || isTooLarge || state.Holes() > 0 {
 		return false, nil
 	}
