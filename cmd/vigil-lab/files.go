@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 )
 
 // checkFiles returns an error if a report cannot be written to one of the files. Call it before the measurement, which may
@@ -24,7 +25,10 @@ func checkFiles(names ...string) error {
 			err = file.Close()
 		}
 		if err == nil && errors.Is(statErr, fs.ErrNotExist) {
-			err = os.Remove(name)
+			name, err = filepath.EvalSymlinks(name) // a link to the new file is the user's
+			if err == nil {
+				err = os.Remove(name)
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("write the report: %w", err)

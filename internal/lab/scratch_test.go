@@ -17,17 +17,26 @@ func TestScratch(t *testing.T) {
 	}
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
-	dead, alive, other := filepath.Join(tmp, "vigil-lab-999999999-7"), filepath.Join(tmp, "vigil-lab-1-7"), filepath.Join(tmp, "vigil-lab-notes")
-	for _, dir := range []string{dead, alive, other} {
-		if err := os.MkdirAll(filepath.Join(dir, "jetstream"), 0o700); err != nil {
-			t.Fatal(err)
-		}
+	t.Chdir(tmp)
+	stays := map[string]bool{
+		scratchPrefix + "999999999-7":       false,
+		scratchPrefix + "999999999-7.saved": true,
+		scratchPrefix + "1-7":               true,
+		"vigil-lab-20270102-0900":           true,
 	}
-	dir, err := NewScratch()
-	if err != nil {
-		t.Fatal(err)
+	for dir := range stays {
+		testenv.Must(t, os.MkdirAll(filepath.Join(dir, "jetstream"), 0o700))
 	}
-	for dir, want := range map[string]bool{dir: true, dead: false, alive: true, other: true} {
+	for _, file := range []string{"vigil-lab-20270102-0900.json", scratchPrefix + "999999999-8"} {
+		testenv.Must(t, os.WriteFile(file, nil, 0o600))
+		stays[file] = true
+	}
+	own := testenv.MustGet[string](t)(NewScratch())
+	stays[own] = true
+	if !scratchName.MatchString(filepath.Base(own)) {
+		t.Errorf("a later run would not remove %s", own)
+	}
+	for dir, want := range stays {
 		if _, err := os.Stat(dir); (err == nil) != want {
 			t.Errorf("%s is there: %v, want %v", dir, err == nil, want)
 		}

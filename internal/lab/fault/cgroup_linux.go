@@ -23,7 +23,7 @@ const (
 	groupProcs = "cgroup.procs"
 	// groupPrefix is the beginning of our groups' names. The ID of the process that created the
 	// group follows, and a number.
-	groupPrefix = "vigil-"
+	groupPrefix = "vigil-lab-cpu-pid"
 	// waitThrottled waits until a group has used up its CPU time in throttlePeriods periods. Then it
 	// has also used up the time that it got before the limit. On a busy machine a group may get less
 	// than its share, so throttleTimeout limits the wait. throttlePollInterval is the time between
@@ -109,8 +109,8 @@ func (t cpuHierarchy) newGroup(share float64) (*group, error) {
 func (t cpuHierarchy) removeStaleGroups() {
 	dirs, _ := filepath.Glob(filepath.Join(t.dir, groupPrefix+"*"))
 	for _, dir := range dirs {
-		id, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), groupPrefix), "-")
-		pid, err := strconv.Atoi(id)
+		var pid, number int
+		_, err := fmt.Sscanf(filepath.Base(dir), groupPrefix+"%d-%d\n", &pid, &number) // \n allows no suffix
 		if err == nil && pid > 0 && unix.Kill(pid, 0) == unix.ESRCH {
 			_ = os.Remove(dir)
 		}

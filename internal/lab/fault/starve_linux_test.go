@@ -135,8 +135,8 @@ func expectNoGroups(t *testing.T) {
 
 func TestRemoveStaleGroups(t *testing.T) {
 	tree := cpuHierarchy{dir: t.TempDir()}
-	dead, living := "vigil-2000000000-1", fmt.Sprintf("vigil-%d-7", os.Getpid())
-	for _, name := range []string{dead, living, "vigil-x", "other"} {
+	dead, living := groupPrefix+"2000000000-1", fmt.Sprintf("%s%d-7", groupPrefix, os.Getpid())
+	for _, name := range []string{dead, living, "vigil-20270102-1", dead + ".slice"} {
 		do(t, os.Mkdir(filepath.Join(tree.dir, name), 0o755))
 	}
 	tree.removeStaleGroups()
