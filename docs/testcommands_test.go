@@ -24,7 +24,7 @@ var (
 func TestEachTestCommandFindsItsTests(t *testing.T) {
 	commands := 0
 	err := fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
-		if name == ".git" && entry.IsDir() || path.Base(name) == "node_modules" {
+		if name == ".git" && entry.IsDir() || name == "dist" || path.Base(name) == "node_modules" {
 			return fs.SkipDir
 		}
 		if path.Ext(name) != ".md" && path.Dir(name) != ".ci" && name != "Makefile" {

@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -27,7 +28,7 @@ const targets = "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64
 
 func main() {
 	wanted := flag.String("target", targets, "systems to build for, as OS/ARCHITECTURE, separated by commas")
-	out := flag.String("out", filepath.Join(root, "dist"), "output directory; its old contents are removed")
+	out := flag.String("out", filepath.Join(root, "dist"), "output directory; the files of an earlier run are removed")
 	flag.Parse()
 	if err := run(strings.Split(*wanted, ","), *out, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "packaging:", err)
@@ -79,7 +80,13 @@ func run(wanted []string, out string, args []string) error {
 // --out deletes nothing.
 const markerFile = ".vigil-packages"
 
-// clearDir creates a directory that contains only markerFile. If the directory exists, clearDir removes
+// moduleFile keeps `go test ./...` out of the output directory, whose copies of Go files do not compile there.
+const moduleFile = "go.mod"
+
+// outputName matches the names that a run writes into the output directory.
+var outputName = regexp.MustCompile(`^(\.vigil-packages|go\.mod|SHA256SUMS|data|image|texts|[a-z]+_(amd|arm)64|vigil[-_].*\.(cdx\.json|tar\.gz|zip|deb|rpm))$`)
+
+// clearDir creates a directory that contains only markerFile and moduleFile. If the directory exists, clearDir removes
 // the files of an earlier run. It returns an error if the directory has other files.
 func clearDir(dir string) error {
 	found, err := os.ReadDir(dir)
@@ -90,13 +97,18 @@ func clearDir(dir string) error {
 	case len(found) > 0 && !slices.ContainsFunc(found, func(e os.DirEntry) bool { return e.Name() == markerFile }):
 		return fmt.Errorf("%s contains other files: want an empty directory, or one that this command has written", dir)
 	}
+	for _, entry := range found {
+		if !outputName.MatchString(entry.Name()) {
+			return fmt.Errorf("%s contains %s, which this command has not written: move it elsewhere", dir, entry.Name())
+		}
+	}
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := writeFile(filepath.Join(dir, markerFile), nil); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, markerFile), nil, 0o644)
+	return writeFile(filepath.Join(dir, moduleFile), []byte("module dist\n"))
 }
 
 // build is the build for one system.
@@ -230,7 +242,7 @@ func writeChecksums(dir string) error {
 	}
 	var lines strings.Builder
 	for _, f := range files {
-		if f.IsDir() || f.Name() == markerFile {
+		if f.IsDir() || f.Name() == markerFile || f.Name() == moduleFile {
 			continue
 		}
 		sum, err := sumOf(filepath.Join(dir, f.Name()))

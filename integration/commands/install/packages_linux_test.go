@@ -30,6 +30,11 @@ func TestPackages(t *testing.T) {
 			t.Errorf("want an archive, a .deb, an .rpm and a list of components:\n%s", got)
 		}
 	})
+	t.Run("no Go packages", func(t *testing.T) {
+		if got := repo.run(t, "go", "list", "./..."); strings.Contains(got, "/dist/") {
+			t.Errorf("go test ./... would compile the copies in dist:\n%s", got)
+		}
+	})
 	t.Run("components", func(t *testing.T) { checkComponents(t, dist) })
 	t.Run("archive", func(t *testing.T) { t.Parallel(); checkArchive(t, dist) })
 	t.Run("service", func(t *testing.T) { t.Parallel(); checkService(t, repo) })
