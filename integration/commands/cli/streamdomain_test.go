@@ -56,6 +56,12 @@ func TestStreamCommandsInAnotherDomain(t *testing.T) {
 			t.Errorf("%s: printed %q, want %q", c.args, got, c.want)
 		}
 	}
+	for _, command := range []string{"pub -J typo x", "sub typo --all"} {
+		_, got := run(t, 1, append(strings.Fields(command), inHub)...)
+		if strings.Contains(got, "streams hold") {
+			t.Errorf("%s has listed the streams over the leaf connection: %q", command, got)
+		}
+	}
 	const noDomain = "no JetStream answers in the domain none"
 	wantFailures(t, 1, inHub, map[string]string{
 		"stream rm S -f --js-domain none":            noDomain,

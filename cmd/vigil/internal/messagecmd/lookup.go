@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/client"
 	"vigil/internal/jsapi"
 	"vigil/internal/units"
 	"vigil/internal/wait"
@@ -107,6 +108,10 @@ func backlogError(c *jsapi.Consumer) error {
 func (l *lookup) addHeldSubjects(ctx context.Context, err error, typed string) error {
 	if !errors.Is(err, subscriber.ErrNoStream) {
 		return err
+	}
+	pub, shareErr := l.publisher()
+	if shareErr != nil || client.OfPublisher(pub).JetStreamMayBeFar(l.domain) {
+		return err // a long list would close the leaf connection
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
