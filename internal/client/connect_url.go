@@ -127,6 +127,15 @@ func parseServer(text string) (server, error) {
 	return s, nil
 }
 
+// Tokens returns the token in each URL of a list, "" for a URL without one.
+func Tokens(urls string) (tokens []string) {
+	servers, _ := parseServers(urls) // Connect reports the error
+	for _, s := range servers {
+		tokens = append(tokens, s.token)
+	}
+	return tokens
+}
+
 // redact replaces the user, password or token in a URL: everything between the scheme and the last @.
 func redact(text string) string {
 	i := strings.LastIndexByte(text, '@')

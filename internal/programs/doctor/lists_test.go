@@ -11,7 +11,8 @@ import (
 // An account can have more streams, and a stream more consumers, than a server sends in one answer.
 func TestListsAreReadCompletely(t *testing.T) {
 	const streams, consumers, page = 300, 600, 256
-	ask := func(_ context.Context, subject, data string) ([][]byte, error) {
+	ask := func(_ context.Context, m Message) ([][]byte, error) {
+		subject, data := m.Subject, m.Data
 		var request struct {
 			Offset  int
 			Subject string
@@ -40,7 +41,7 @@ func TestListsAreReadCompletely(t *testing.T) {
 		text, _ := json.Marshal(make([]Consumer, min(page, total-request.Offset)))
 		return [][]byte{fmt.Appendf(nil, `{"total":%d,"consumers":%s}`, total, text)}, nil
 	}
-	got, err := ownStreams(t.Context(), ask, "orders.>", "$G")
+	got, err := ownStreams(t.Context(), ask, 0, "orders.>", "$G")
 	if len(got) != streams || err != nil {
 		t.Fatalf("%d streams, %v", len(got), err)
 	}

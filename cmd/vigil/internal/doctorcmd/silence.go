@@ -118,24 +118,24 @@ func (w *requestWatch) explain(err error) error {
 // cheap request. If it answers that, its other requests have no limit of silence.
 func (s *silence) watchedAsk(conn overdue.Conn, ask doctor.Ask) doctor.Ask {
 	after := func(d time.Duration, f func()) func() { return overdue.AfterFunc(conn, d, f) }
-	askWithLimit := func(ctx context.Context, subj, data string, isAlive func(context.Context) bool) ([][]byte, error) {
-		w, err := s.watch(ctx, subj, after, isAlive)
+	askWithLimit := func(ctx context.Context, m doctor.Message, isAlive func(context.Context) bool) ([][]byte, error) {
+		w, err := s.watch(ctx, m.Subject, after, isAlive)
 		if err != nil {
 			return nil, err
 		}
 		defer w.end()
-		answers, err := ask(w.ctx, subj, data)
+		answers, err := ask(w.ctx, m)
 		return answers, w.explain(err)
 	}
-	return func(ctx context.Context, subj, data string) ([][]byte, error) {
-		if strings.HasPrefix(subj, "$JS.") {
-			return askWithLimit(ctx, subj, data, nil)
+	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
+		if strings.HasPrefix(m.Subject, "$JS.") {
+			return askWithLimit(ctx, m, nil)
 		}
-		rest, isForServers := strings.CutPrefix(subj, serverRequests)
+		rest, isForServers := strings.CutPrefix(m.Subject, serverRequests)
 		id, _, _ := strings.Cut(rest, ".")
 		if _, hasAnswered := s.answered.Load(id); isForServers && id != "PING" && !hasAnswered {
-			_, err := askWithLimit(ctx, serverRequests+id+".VARZ", "", func(ctx context.Context) bool {
-				_, err := ask(ctx, serverRequests+id+".STATSZ", "") // nats-server has a separate queue for STATSZ
+			_, err := askWithLimit(ctx, doctor.Message{Subject: serverRequests + id + ".VARZ"}, func(ctx context.Context) bool {
+				_, err := ask(ctx, doctor.Message{Subject: serverRequests + id + ".STATSZ"}) // nats-server has a separate queue for STATSZ
 				return err == nil
 			})
 			if errors.Is(err, errSilent) {
@@ -143,7 +143,7 @@ func (s *silence) watchedAsk(conn overdue.Conn, ask doctor.Ask) doctor.Ask {
 			}
 			s.answered.Store(id, true)
 		}
-		return ask(ctx, subj, data)
+		return ask(ctx, m)
 	}
 }
 

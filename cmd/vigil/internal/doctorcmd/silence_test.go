@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/internal/wait"
@@ -107,12 +108,12 @@ func TestSilenceOverNATS(t *testing.T) {
 				testenv.Must(t, err)
 				defer pub.Close()
 				s := &silence{limit: testLimit}
-				ask := s.watchedAsk(pub, func(ctx context.Context, subj, _ string) ([][]byte, error) {
+				ask := s.watchedAsk(pub, func(ctx context.Context, m doctor.Message) ([][]byte, error) {
 					delay := map[string]time.Duration{"N.STATSZ": delays.statsz, "N.VARZ": delays.varz, "N.CONNZ": delays.connz}
-					return nil, wait.For(ctx, delay[strings.TrimPrefix(subj, serverRequests)])
+					return nil, wait.For(ctx, delay[strings.TrimPrefix(m.Subject, serverRequests)])
 				})
 				checkSilence(t, s, name == "dead", func() error {
-					_, err := ask(t.Context(), serverRequests+"N.CONNZ", "")
+					_, err := ask(t.Context(), doctor.Message{Subject: serverRequests + "N.CONNZ"})
 					return err
 				})
 			})

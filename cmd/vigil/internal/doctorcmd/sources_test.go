@@ -10,6 +10,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/programs/cli"
+	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
@@ -42,7 +43,7 @@ func TestAskWaitsForAnArrivingAnswer(t *testing.T) {
 		b.Client("doctor").SlowReader(t, 100_000)
 
 		src := sources{flags: &doctorFlags{timeout: 5 * time.Second}, pub: pub}
-		answers, err := src.ask(t.Context(), "servers.PING.CONNZ", "")
+		answers, err := src.ask(t.Context(), doctor.Message{Subject: "servers.PING.CONNZ"})
 		if err != nil || len(answers) != 2 {
 			t.Errorf("got %d answers and the error %v, want 2 answers", len(answers), err)
 		}

@@ -71,7 +71,8 @@ func (t tracer) traceMessages(ctx context.Context, subj, inbox string, n int) (t
 	if err := t.sub.Flush(ctx); err != nil {
 		return nil, err
 	}
-	m := &publisher.Msg{Subject: subj, Header: map[string][]string{"Nats-Trace-Dest": {inbox}, "Nats-Trace-Only": {"true"}}}
+	// Each server on the way sends a list of its receivers. Without gzip, a long one could close a leaf connection.
+	m := &publisher.Msg{Subject: subj, Header: map[string][]string{"Nats-Trace-Dest": {inbox}, "Nats-Trace-Only": {"true"}, "Accept-Encoding": {"gzip"}}}
 	for range n - 1 {
 		if err := t.pub.PublishMsg(ctx, m); err != nil {
 			return nil, err
@@ -87,7 +88,11 @@ func (t tracer) traceMessages(ctx context.Context, subj, inbox string, n int) (t
 		if len(m.Data) == 0 {
 			return traces, errNoTraces
 		}
-		trace, err := doctor.ParseTrace(m.Data)
+		data, err := decompress(m.Header, m.Data)
+		if err != nil {
+			return traces, err
+		}
+		trace, err := doctor.ParseTrace(data)
 		if trace != nil {
 			traces = append(traces, *trace)
 		}

@@ -1,0 +1,18 @@
+package connect
+
+import (
+	"cmp"
+
+	"vigil/internal/client"
+)
+
+// Tokens returns the tokens with which c can log in. Some may be empty.
+func (c Connector) Tokens() []string { return append(client.Tokens(c.url), c.token) }
+
+// token returns the token of the login, "" without one. As in the nats tool, a user without a password is a token.
+func (s Settings) token() string {
+	if s.Password == "" && !s.isUserName {
+		return cmp.Or(s.Token, s.User)
+	}
+	return s.Token
+}
