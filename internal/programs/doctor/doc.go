@@ -45,7 +45,7 @@
 // # The files
 //
 //	queries   snapshot, query, monitoring, connection, streamlist, socket, trace, probe;
-//	          sizes keeps answers small that may cross a leaf connection
+//	          survey and sizes keep answers small that may cross a leaf connection
 //	findings  diagnose and examine begin; absence, unseen and untraced limit what a report may claim
 //	clients   subscribers, clientstate, disconnects, successors, second, permissions, rules
 //	subjects  targets, rename, shares, variants, similar
