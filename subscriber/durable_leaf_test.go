@@ -18,7 +18,7 @@ import (
 func startSmallHub(t *testing.T) (b *streaming, leafURL string) {
 	hub, leaf := natsserver.StartHubAndLeaf(t, 8<<10)
 	b = &streaming{url: urlOf(hub), pub: connectPublisher(t, urlOf(hub), publisher.Config{})}
-	b.add(t, "S", map[string]any{"storage": "memory"}, "s.*", "other")
+	b.add(t, "S", nil, "s.*", "other")
 	b.addConsumer(t, map[string]any{"filter_subject": "s.*", "ack_wait": 5 * time.Second, "max_ack_pending": 256})
 	return b, urlOf(leaf)
 }
@@ -74,15 +74,17 @@ func TestDurableContinuesAfterALargePurgeBeyondALeafConnection(t *testing.T) {
 	t.Parallel()
 	b, url := startSmallHub(t)
 	b.store(t, "s.a", 0, 2)
-	b.store(t, "s.b", 0, 2500)
-	held := b.fetchAndAckFirst(t, 3)[1]
-	b.api(t, "STREAM.PURGE.S", map[string]string{"filter": "s.b"})
+	b.store(t, "s.b", 0, 1)
 	b.store(t, "s.a", 2, 3)
+	b.store(t, "s.b", 0, 2500)
+	held := b.fetchAndAckFirst(t, 4)[1]
+	b.api(t, "STREAM.PURGE.S", map[string]string{"filter": "s.b"})
+	b.store(t, "s.a", 3, 4)
 	s := replaying(t, connectReplay(t, url, subscriber.Config{}), "s.*", subscriber.Durable("d"))
 	for range 6 {
 		testenv.MustGet[*publisher.Msg](t)(b.pub.Request(within(t), held.Reply, []byte("+WPI")))
 		time.Sleep(time.Second) // a reader looks for holes after it has waited for 3 s
 	}
 	testenv.MustGet[*publisher.Msg](t)(b.pub.Request(within(t), held.Reply, []byte("-NAK")))
-	expect(t, s, 1, 3)
+	expect(t, s, 1, 4)
 }
