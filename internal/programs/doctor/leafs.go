@@ -33,6 +33,8 @@ func (s *Snapshot) leafEnds() (ends []leafEnd) {
 
 func (s *Snapshot) hasLeafs() bool { return len(s.leafEnds()) > 0 }
 
+func (s *Snapshot) mayHaveLeafs() bool { return s.hasLeafs() || len(s.Gaps) > 0 }
+
 // unqueriedLeafs returns the leaf connections whose other server is not in the snapshot.
 func (s *Snapshot) unqueriedLeafs() []leafEnd {
 	ends := s.leafEnds()

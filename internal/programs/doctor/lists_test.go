@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -47,5 +48,22 @@ func TestListsAreReadCompletely(t *testing.T) {
 	}
 	if n := len(got[streams-1].Consumers); n != consumers {
 		t.Errorf("%d consumers, want %d", n, consumers)
+	}
+}
+
+// After the end of a list, a cluster reports its length only for NAMES.
+func TestLongListOfClusterIsLeftOut(t *testing.T) {
+	ask := func(_ context.Context, m Message) ([][]byte, error) {
+		answer := `{"total":0}`
+		switch {
+		case m.Subject == "$JS.API.STREAM.NAMES":
+			answer = `{"total":120,"streams":null}`
+		case strings.Contains(m.Data, `"offset":119`):
+			answer = `{"total":120,"streams":[{}]}` + strings.Repeat(" ", 700)
+		}
+		return [][]byte{[]byte(answer)}, nil
+	}
+	if _, err := ownStreams(t.Context(), ask, 64<<10, "orders", "$G"); !errors.Is(err, errTooLarge) {
+		t.Errorf("got %v, want %v", err, errTooLarge)
 	}
 }

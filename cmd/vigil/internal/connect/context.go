@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
-	"syscall"
 	"unicode/utf8"
 
 	"vigil/auth"
+	"vigil/internal/errno"
 	"vigil/internal/programs/cli"
 )
 
@@ -52,7 +52,7 @@ func selectedContext(dir string) (string, error) {
 func isInUnusableHome(dir string) bool {
 	home := filepath.Clean(os.Getenv("HOME")) + "/"
 	_, err := os.Stat(home + ".") // the dot needs the permission to enter
-	return strings.HasPrefix(dir, home) && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
+	return strings.HasPrefix(dir, home) && (errors.Is(err, fs.ErrPermission) || errno.IsWrongFileType(err))
 }
 
 // contextNames returns the names of all contexts.

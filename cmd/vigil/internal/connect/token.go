@@ -6,8 +6,8 @@ import (
 	"vigil/internal/client"
 )
 
-// Tokens returns the tokens with which c can log in. Some may be empty.
-func (c Connector) Tokens() []string { return append(client.Tokens(c.url), c.token) }
+// Tokens returns the tokens of the login and of the URLs. Some may be empty.
+func (s Settings) Tokens() []string { return append(client.Tokens(s.URL), s.token()) }
 
 // token returns the token of the login, "" without one. As in the nats tool, a user without a password is a token.
 func (s Settings) token() string {

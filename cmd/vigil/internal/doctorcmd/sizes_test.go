@@ -73,21 +73,23 @@ func TestDoctorKeepsLeafConnections(t *testing.T) {
 	t.Run("too many subscriptions", func(t *testing.T) {
 		hub, leaf := startSmallLeaf(t, "app")
 		awaitInterest(t, leaf, hub, startBilling(t, hub, 2000))
-		expectOnce(t, watch(t, "jobs", as("app", leaf)), "all clients of hub", ok, tooLarge)
-		expectOnce(t, watch(t, "jobs", as("app", hub)), "all clients of shop", ok, "billing")
+		expectOnce(t, watch(t, "jobs", as("app", leaf)), "the other clients of hub", ok, tooLarge)
+		expectOnce(t, watch(t, "jobs", as("app", hub)), "the other clients of shop", ok, "billing")
 	})
 	t.Run("system account", func(t *testing.T) {
 		hub, leaf := startSmallLeaf(t, "app", "sys")
 		awaitInterest(t, leaf, hub, startBilling(t, hub, 2000))
-		expectOnce(t, watch(t, "other", as("sys", leaf)), "all clients of server hub", unknown, tooLarge)
+		expectOnce(t, watch(t, "other", as("sys", leaf)), "the other clients of hub", unknown, tooLarge)
 	})
 	t.Run("copies of all answers", func(t *testing.T) {
 		hub, leaf := startSmallLeaf(t, "app")
 		startBilling(t, hub, 2000)
+		subscribe(t, login(t, hub, "app", nats.Name("audit")), "orders")
 		recorder := login(t, leaf, "app")
 		subscribe(t, recorder, "_INBOX.>")
 		awaitInterest(t, hub, leaf, recorder)
-		expectOnce(t, watch(t, "jobs", as("app", hub)), "all clients of hub", unknown, tooLarge)
+		expectOnce(t, watch(t, "jobs", as("app", hub)), "the other clients of hub", unknown, tooLarge)
+		expectOnce(t, watch(t, "orders", as("app", hub)), "the other clients of hub", ok, "audit")
 	})
 	t.Run("streams", func(t *testing.T) {
 		hub, leaf := startSmallLeaf(t, "app")

@@ -115,6 +115,9 @@ func (l *lookup) addHeldSubjects(ctx context.Context, err error, typed string) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	list, _ := l.read(ctx, jsapi.StreamList) // err is useful without the list, too
-	return fmt.Errorf("%w%s", err, jsapi.SubjectsHint(list, typed))
+	list, listErr := pub.Request(ctx, l.domain.Address(jsapi.StreamList), nil) // only once: an answer that is too large does harm
+	if listErr != nil {
+		return err
+	}
+	return fmt.Errorf("%w%s", err, jsapi.SubjectsHint(list.Data, typed))
 }
