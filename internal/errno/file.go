@@ -15,5 +15,8 @@ func IsReadOnly(err error) bool { return isOneOf(err, readOnly) }
 // Windows has one error for a missing directory and for a path that leads through a file. That error does not count.
 func IsWrongFileType(err error) bool { return isOneOf(err, syscall.EISDIR, notDirectory, linkLoop) }
 
+// IsOutOfDescriptors reports whether the process or the system has too many open files.
+func IsOutOfDescriptors(err error) bool { return isOneOf(err, syscall.EMFILE, syscall.ENFILE) }
+
 // IsNotEmpty reports whether a directory cannot be removed because it has files.
 func IsNotEmpty(err error) bool { return isOneOf(err, notEmpty) }

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"vigil/internal/errno"
 )
 
 // unlinkPiece is the number of bytes that unlinkInPieces frees at a time.
@@ -25,7 +27,9 @@ func unlinkInPieces(path string, unlink func() error) error {
 		return nil
 	}
 	// Without this sync, a power loss could bring the name back, with a shorter file.
-	if err := syncDir(filepath.Dir(path)); err != nil {
+	if err := syncDir(filepath.Dir(path)); errno.IsOutOfDescriptors(err) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	for size := stat.Size - unlinkPiece; size > 0; size -= unlinkPiece {
