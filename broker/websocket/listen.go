@@ -183,6 +183,10 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if cfg.Compression {
 		upgrader.Negotiate = declineInvalid(compression.Negotiate)
 	}
+	if !r.ProtoAtLeast(1, 1) { // nginx sends HTTP/1.0 unless it has proxy_http_version, and nats-server accepts that
+		r = r.Clone(r.Context()) // a handler must not change its request
+		r.ProtoMinor = 1
+	}
 	netConn, buffers, _, err := upgrader.Upgrade(r, w)
 	if err != nil { // the client has received the error
 		if netConn != nil {
