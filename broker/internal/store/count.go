@@ -262,7 +262,9 @@ func (st *Stream) isOpen(seg *segment, k int) bool {
 
 // countInChunk counts the messages of one chunk.
 func (st *Stream) countInChunk(seg *segment, k int, first, end uint64, f Filter) (n uint64) {
-	if seg.isEmpty(k) {
+	st.meter.Add(1) // also for a chunk that is skipped, or is cached and has few entries
+	isExcluded := f.isLiteral() && st.store.summaries.of(seg).excludes(k, subjectHashes{hashSubject(f[0])})
+	if isExcluded || seg.isEmpty(k) {
 		return 0
 	}
 	c := st.load(seg, k)
@@ -271,6 +273,10 @@ func (st *Stream) countInChunk(seg *segment, k int, first, end uint64, f Filter)
 		if !seg.isDeleted(c, i) && (len(f) == 0 || f.Matches(parseEntry(c.entry(i)).Subject)) {
 			n++
 		}
+	}
+	isComplete := c != st.openChunk && c.lost == 0
+	if n == 0 && f.isLiteral() && isComplete { // the subject is rare, so later counts can probably skip the chunk, too
+		st.store.summaries.add(seg, k, c)
 	}
 	return n
 }

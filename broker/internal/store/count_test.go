@@ -107,3 +107,20 @@ func allMissing(st *Stream, steps int) (all []uint64) {
 	}
 	return all
 }
+
+// A consumer that resumes in the middle needs only the chunks with its subject, once another count has read the others.
+func TestCountSkipsChunksOfOtherSubjects(t *testing.T) {
+	const subjects = "abcdefghijklmnopqrst"
+	st := streamInMemory(t, Limits{})
+	for i := range 4 * len(subjects) {
+		st.Append(1, []byte{subjects[i%len(subjects)]}, nil, fullChunk)
+	}
+	const middle = uint64(2*len(subjects) + 1)
+	st.Count(middle, Filter{"c"})
+	forgetCache(st)
+	var n uint64
+	work := metered(st, func() { n = st.Count(middle, Filter{"b"}) })
+	if chunks := work / readWork; n != 2 || chunks > 5 {
+		t.Errorf("counted %d messages in %d chunks, want 2 in at most 5", n, chunks)
+	}
+}
