@@ -17,9 +17,9 @@ func TestMemoryLimitIncludesStreams(t *testing.T) {
 		allowed int64 // without the space for garbage
 	}{
 		{"no streams", budget, nil, budget},
-		{"defaults", budget, &Config{}, 3 * budget}, // clients, messages and the index
-		{"more than the budget", budget, &Config{MaxMemory: 8 << 30}, 2*budget + 8<<30},
-		{"only on disk", budget, &Config{MaxMemory: -1, Dir: t.TempDir()}, 2*budget + diskMemory},
+		{"defaults", budget, &Config{}, 3*budget + budget/8}, // clients, messages, the index and the cache
+		{"more than the budget", budget, &Config{MaxMemory: 8 << 30}, 2*budget + budget/8 + 8<<30},
+		{"only on disk", budget, &Config{MaxMemory: -1, Dir: t.TempDir()}, 2*budget + budget/4 + diskMemory},
 		{"largest value", budget, &Config{MaxMemory: math.MaxInt64}, unlimited},
 		{"no budget", -1, &Config{MaxMemory: 1 << 20}, unlimited},
 	} {

@@ -4,10 +4,11 @@ package store
 // memory.
 type cache struct {
 	chunks map[chunkID]*chunk
-	// ring has the IDs of the chunks, in the order in which they were added. The chunk at the index
+	// ring has the newest chunks, in the order in which they were added. The chunk at the index
 	// next is the oldest, and the next new chunk replaces it.
-	ring [cachedChunks]chunkID
-	next int
+	ring   [cachedChunks]cachedChunk
+	next   int
+	growth cacheGrowth
 	// spare is an unread chunk that has left the cache, or nil.
 	spare *chunk
 
@@ -31,9 +32,17 @@ type chunkID struct {
 	k       int
 }
 
+type cachedChunk struct {
+	id    chunkID
+	bytes int // the chunk's memory
+}
+
 const (
 	cachedChunks  = 64
 	cachedIndexes = 64
+	// A stream with up to fewSegments keeps its indexes. Otherwise, some dozens of small streams would fill the cache.
+	fewSegments   = 16
+	chunkOverhead = 384 // the memory for a cached chunk in addition to its slices, in bytes
 	// maxCachedChunk is the maximum size of a chunk in the cache, in bytes. A larger one ends with a large message.
 	maxCachedChunk = 1 << 20
 )
@@ -43,21 +52,28 @@ func (ch *chunk) fitsCache() bool { return len(ch.data) <= maxCachedChunk }
 // get returns a chunk, or nil if it is not in the cache.
 func (c *cache) get(seg *segment, k int) *chunk { return c.chunks[chunkID{seg, k}] }
 
-func (c *cache) put(seg *segment, k int, ch *chunk) {
+// putChunk adds a chunk to the cache. It replaces an old one, unless grow is set and the cache is below its limit.
+func (s *Store) putChunk(id chunkID, ch *chunk, grow bool) {
+	c := &s.cache
 	if !ch.fitsCache() {
 		return
 	}
 	if c.chunks == nil {
 		c.chunks = make(map[chunkID]*chunk, cachedChunks)
 	}
-	if oldest := c.chunks[c.ring[c.next]]; oldest != nil && oldest.unread {
-		c.spare = oldest
+	if old := c.ring[c.next]; old.id.segment != nil {
+		c.keepOrDrop(old, grow, s.maxGrowth())
 	}
-	delete(c.chunks, c.ring[c.next])
-	id := chunkID{seg, k}
-	c.ring[c.next] = id
+	c.ring[c.next] = cachedChunk{id, cap(ch.data) + 4*cap(ch.starts) + chunkOverhead}
 	c.next = (c.next + 1) % cachedChunks
 	c.chunks[id] = ch
+}
+
+func (c *cache) drop(id chunkID) {
+	if ch := c.chunks[id]; ch != nil && ch.unread {
+		c.spare = ch
+	}
+	delete(c.chunks, id)
 }
 
 // newChunk returns an empty chunk for writing. It reuses the memory of the spare one if that has about the right size.
@@ -71,7 +87,10 @@ func (c *cache) newChunk(want chunkCapacity) *chunk {
 }
 
 // putIndex keeps the index of a full segment in memory. It drops the index that was added first.
-func (c *cache) putIndex(seg *segment) {
+func (c *cache) putIndex(st *Stream, seg *segment) {
+	if len(st.segments) <= fewSegments {
+		return
+	}
 	if old := c.segments[c.nextSegment]; old != nil && old != seg {
 		old.index = nil
 	}

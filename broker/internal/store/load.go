@@ -34,8 +34,9 @@ func (st *Stream) loadIndex(seg *segment) {
 	} else {
 		seg.index = st.scan(seg)
 		st.forgetChunks(seg) // the new index can have other chunks
+		clear(st.store.cache.chunks)
 	}
-	st.store.cache.putIndex(seg)
+	st.store.cache.putIndex(st, seg)
 }
 
 // scan builds the index of a segment from its entries, because the index in the file is damaged.
@@ -85,7 +86,8 @@ func (st *Stream) load(seg *segment, k int) *chunk {
 		}
 		st.addDamage(seg, fmt.Sprintf("%d of the messages %d to %d cannot be read: %s", c.lost, seg.index[k].seq, end-1, text))
 	}
-	st.store.cache.put(seg, k, c)
+	again := st.store.recordRead(chunkPlace{seg.index[k].offset, size, seg.fileNumber, st.id})
+	st.store.putChunk(chunkID{seg, k}, c, again)
 	return c
 }
 

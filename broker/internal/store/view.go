@@ -34,6 +34,7 @@ func (st *Stream) View() *View {
 func (st *Stream) newReader() *Stream {
 	cfg := st.store.cfg
 	cfg.Meter = new(Meter) // another goroutine may use the reader
+	cfg.MaxCacheGrowth = 0 // the limit would apply to each reader
 	r := (&Store{cfg: cfg, key: st.store.key}).newStream(st.id)
 	r.first, r.last, r.messages, r.nextFile = st.first, st.last, st.messages, st.nextFile
 	for _, seg := range st.segments {
