@@ -25,39 +25,44 @@ import (
 func BenchmarkBuckets(b *testing.B) {
 	for _, keys := range []int{100, 100_000, 500_000, 1_000_000} {
 		b.Run(fmt.Sprint(keys, "-keys"), func(b *testing.B) {
-			url, pid := startBenchBroker(b)
-			server := cluster.StartSingle(b, cluster.Config{OnLoopback: true, NoLocal: true, Settings: func(_ int, s *cluster.Server) string {
-				return fmt.Sprintf("jetstream { store_dir: %q }", s.StoreDir())
-			}})
-			ours, theirs := newBenchBucket(b, url, pid, keys), newBenchBucket(b, server.URL(), server.Process.PID(), keys)
-			compare := func(name string, load bucketLoad) {
+			ours, theirs := startBenchServers(b, keys)
+			compare := func(name string, load benchLoad) {
 				b.Run(name, func(b *testing.B) { compareCPU(b, ours, theirs, load) })
 			}
 			ours.fill(b, 1)
 			theirs.fill(b, 1)
 			if keys < watchedKeys {
-				compare("put", (*benchBucket).put)
+				compare("put", (*benchClient).put)
 				return
 			}
-			compare("get", (*benchBucket).get)
-			compare("watch", (*benchBucket).watch)
+			compare("get", (*benchClient).get)
+			compare("watch", (*benchClient).watch)
 			ours.fill(b, 2)
 			theirs.fill(b, 2)
-			compare("put-with-history", (*benchBucket).put)
+			compare("put-with-history", (*benchClient).put)
 		})
 	}
 }
 
+// startBenchServers starts the broker and nats-server, and connects to both.
+func startBenchServers(b *testing.B, keys int) (ours, theirs *benchClient) {
+	url, pid := startBenchBroker(b)
+	server := cluster.StartSingle(b, cluster.Config{OnLoopback: true, NoLocal: true, Settings: func(_ int, s *cluster.Server) string {
+		return fmt.Sprintf("jetstream { store_dir: %q }", s.StoreDir())
+	}})
+	return newBenchClient(b, url, pid, keys), newBenchClient(b, server.URL(), server.Process.PID(), keys)
+}
+
 const watchedKeys, requestsPerRound, requestsPerBurst = 375, 60_000, 250
 
-// bucketLoad runs one round, and returns the number of its operations.
-type bucketLoad func(*benchBucket, *testing.B) int
+// benchLoad runs one round, and returns the number of its operations.
+type benchLoad func(*benchClient, *testing.B) int
 
-func compareCPU(b *testing.B, ours, theirs *benchBucket, load bucketLoad) {
+func compareCPU(b *testing.B, ours, theirs *benchClient, load benchLoad) {
 	var cpu [2]time.Duration
 	var operations int
 	for b.Loop() {
-		for i, k := range []*benchBucket{ours, theirs} {
+		for i, k := range []*benchClient{ours, theirs} {
 			before := k.cpu(b)
 			operations = load(k, b)
 			cpu[i] += k.cpu(b) - before
@@ -69,23 +74,23 @@ func compareCPU(b *testing.B, ours, theirs *benchBucket, load bucketLoad) {
 	b.ReportMetric(float64(cpu[0])/float64(cpu[1]), "vigil/nats-server")
 }
 
-// benchBucket is the bucket at one server.
-type benchBucket struct {
+// benchClient is the client of one server. keys is the number of its keys, streams or consumers.
+type benchClient struct {
 	js        jetstream.JetStream
 	kv        jetstream.KeyValue
 	answers   *nats.Subscription
 	pid, keys int
 }
 
-func newBenchBucket(b *testing.B, url string, pid, keys int) *benchBucket {
+func newBenchClient(b *testing.B, url string, pid, keys int) *benchClient {
 	nc := testenv.MustGet[*nats.Conn](b)(natsclient.Connect(url))
 	b.Cleanup(nc.Close)
 	js := testenv.MustGet[jetstream.JetStream](b)(jetstream.New(nc, jetstream.WithDefaultTimeout(testenv.Patience)))
 	answers := testenv.MustGet[*nats.Subscription](b)(nc.SubscribeSync("answers"))
-	return &benchBucket{js: js, answers: answers, pid: pid, keys: keys}
+	return &benchClient{js: js, answers: answers, pid: pid, keys: keys}
 }
 
-func (k *benchBucket) cpu(b *testing.B) time.Duration {
+func (k *benchClient) cpu(b *testing.B) time.Duration {
 	used, ok := fault.CPUTime(k.pid)
 	if !ok {
 		b.Fatal("the server's CPU time is unknown")
@@ -94,25 +99,25 @@ func (k *benchBucket) cpu(b *testing.B) time.Duration {
 }
 
 // fill sets the length of the history, and puts each key once.
-func (k *benchBucket) fill(b *testing.B, history uint8) {
+func (k *benchClient) fill(b *testing.B, history uint8) {
 	config := jetstream.KeyValueConfig{Bucket: "b", History: history}
 	k.kv = testenv.MustGet[jetstream.KeyValue](b)(k.js.CreateOrUpdateKeyValue(b.Context(), config))
 	k.request(b, k.keys, "$KV.b.", make([]byte, 100), func(i int) int { return i })
 }
 
-func (k *benchBucket) randomKey(int) int { return rand.IntN(k.keys) }
+func (k *benchClient) randomKey(int) int { return rand.IntN(k.keys) }
 
-func (k *benchBucket) put(b *testing.B) int {
+func (k *benchClient) put(b *testing.B) int {
 	k.request(b, requestsPerRound, "$KV.b.", make([]byte, 100), k.randomKey)
 	return requestsPerRound
 }
 
-func (k *benchBucket) get(b *testing.B) int {
+func (k *benchClient) get(b *testing.B) int {
 	k.request(b, requestsPerRound, "$JS.API.DIRECT.GET.KV_b.$KV.b.", nil, k.randomKey)
 	return requestsPerRound
 }
 
-func (k *benchBucket) watch(b *testing.B) int {
+func (k *benchClient) watch(b *testing.B) int {
 	var names []string
 	stride := k.keys / watchedKeys
 	for i := range watchedKeys {
@@ -130,7 +135,7 @@ func (k *benchBucket) watch(b *testing.B) int {
 }
 
 // request sends n requests in bursts, and checks their answers.
-func (k *benchBucket) request(b *testing.B, n int, prefix string, data []byte, key func(i int) int) {
+func (k *benchClient) request(b *testing.B, n int, prefix string, data []byte, key func(i int) int) {
 	for sent := 0; sent < n; sent += requestsPerBurst {
 		burst := min(requestsPerBurst, n-sent)
 		for i := range burst {
