@@ -13,7 +13,7 @@ import (
 
 // small returns a configuration in which a few messages fill a chunk, a segment or a journal file.
 func small(fs vfs.FS) Config {
-	return Config{FS: fs, Key: 7, JournalSize: 6000, SegmentSize: 3000, ChunkSize: 400, Background: func(f func()) { f() }}
+	return Config{FS: fs, Key: 7, JournalSize: 6000, SegmentSize: 3000, ChunkSize: 400, MaxCacheGrowth: 40_000, Background: func(f func()) { f() }}
 }
 
 // deferred collects background functions until the test runs them.
