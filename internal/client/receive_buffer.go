@@ -11,8 +11,9 @@ const (
 	firstRead = 4 << 10
 )
 
-// shrinkAbove is the size above which the buffer is replaced by a small one after a large message.
-const shrinkAbove = 1 << 20
+// shrinkAbove is the size above which the buffer is replaced by a small one after a large message. With its control
+// line, a message of the usual max_payload needs more than 1 MiB.
+const shrinkAbove = 2 << 20
 
 // readBuffer has the bytes that were received and not parsed yet. It grows with the bytes that have arrived, not with
 // the sizes that the server announces, and only up to the parser's limits.

@@ -49,8 +49,8 @@ func (rx *receiver) recordDenied(c *conn, e *connection.PermissionError) {
 		}
 		return
 	}
-	for _, s := range rx.subs.bySID {
-		if s.subject == e.Subject && s.queue == e.Queue {
+	for _, s := range rx.subs.withSubject(e.Subject) {
+		if s.queue == e.Queue {
 			rx.repeatLater(c, s)
 		}
 	}

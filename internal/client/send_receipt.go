@@ -2,9 +2,9 @@ package client
 
 import (
 	"context"
-	"slices"
 
 	"vigil/connection"
+	"vigil/internal/fifo"
 )
 
 // Fate is the state of a published message.
@@ -80,7 +80,7 @@ func (s *sentReceipts) settle(first connection.Tally, f Fate) {
 	for _, p := range settled {
 		p.settle(f)
 	}
-	s.list = slices.Delete(s.list, 0, len(settled))
+	s.list = fifo.Drop(s.list, len(settled))
 }
 
 // provenBy returns the messages that the server must have read before it could answer r. If r has several copies, the
