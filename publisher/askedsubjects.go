@@ -18,7 +18,8 @@ import (
 type askedSubjects struct {
 	exact     map[string]bool
 	filter    string          // a wildcard subject, or empty
-	expiresAt time.Time       // of exact and filter
+	prefixes  map[string]bool // the results of narrow, such as "a."; true if the lookup of "a.>" has succeeded
+	expiresAt time.Time       // of exact, filter and prefixes
 	widenedAt time.Time       // start of the latest lookup of a wildcard subject, unless it has succeeded
 	forbidden map[string]bool // subjects that the server has refused since the last barrier
 
@@ -35,6 +36,8 @@ const (
 	// While such a stream is silent, each subject needs a request. These limit the duration of a lookup, and the memory.
 	maxSubjectsPerLookup = 256
 	maxExactSubjects     = 1 << 16
+	// maxPrefixes limits the lookups in the background, which may all wait for that stream.
+	maxPrefixes = 256
 	// lookupLifetime is how long the result of a lookup counts. A stream may be created after it.
 	lookupLifetime = time.Minute
 )
@@ -49,11 +52,17 @@ func (a *askedSubjects) expire(connection int64, now time.Time) {
 	}
 	if !now.Before(a.expiresAt) || len(a.exact) >= maxExactSubjects {
 		a.exact, a.filter, a.expiresAt = make(map[string]bool), "", now.Add(lookupLifetime)
+		a.prefixes = make(map[string]bool)
 	}
 }
 
 // covers reports whether a message to subj needs no lookup.
 func (a *askedSubjects) covers(subj string) bool {
+	for i := 0; len(a.prefixes) > 0 && i < len(subj); i++ {
+		if subj[i] == '.' && a.prefixes[subj[:i+1]] {
+			return true
+		}
+	}
 	return a.hasNoAPI || !a.failedAt.IsZero() || subject.Match(a.filter, subj) || a.exact[subj] || a.forbidden[subj]
 }
 
@@ -94,6 +103,31 @@ func (a *askedSubjects) widen(subjects []string, now time.Time) (filter string) 
 		filter = commonFilter(filter, other)
 	}
 	return filter
+}
+
+// narrow returns the untried prefix that most of these subjects share, or "". Its wildcard subject may avoid the silent
+// stream that the result of widen includes.
+func (a *askedSubjects) narrow(subjects []string) (prefix string) {
+	if len(a.exact) <= maxSingleLookups || len(a.prefixes) >= maxPrefixes {
+		return ""
+	}
+	counts, highest := make(map[string]int), 1 // the prefix of only one subject may have an ID
+	for _, subj := range subjects {
+		for i := range len(subj) {
+			start := subj[:i+1]
+			if _, wasTried := a.prefixes[start]; wasTried || subj[i] != '.' {
+				continue
+			}
+			counts[start]++
+			if counts[start] > highest {
+				prefix, highest = start, counts[start]
+			}
+		}
+	}
+	if prefix != "" {
+		a.prefixes[prefix] = false
+	}
+	return prefix
 }
 
 // commonFilter returns a wildcard subject that includes a and b: their common first tokens, and ">".

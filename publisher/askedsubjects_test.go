@@ -52,3 +52,32 @@ func TestResultOfALookupExpires(t *testing.T) {
 		}
 	}
 }
+
+func TestNarrowTriesSharedPrefixesOnce(t *testing.T) {
+	var a askedSubjects
+	now := time.Unix(1000, 0)
+	a.expire(0, now)
+	for n := range maxSingleLookups + 1 {
+		a.exact[strconv.Itoa(n)] = true
+	}
+	for _, want := range []string{"a.", "a.b.", ""} {
+		got := a.narrow([]string{"1.x", "2.x", "a.b.1.x", "a.b.2.x"})
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	a.prefixes["a.b."] = true
+	if !a.covers("a.b.3") || a.covers("a.b") || a.covers("a.bc.3") {
+		t.Error("the prefix does not cover the same subjects as a.b.>")
+	}
+	for n := range 2 * maxPrefixes {
+		a.narrow([]string{strconv.Itoa(n) + ".x", strconv.Itoa(n) + ".y"})
+	}
+	if len(a.prefixes) != maxPrefixes {
+		t.Errorf("%d lookups", len(a.prefixes))
+	}
+	a.expire(0, now.Add(lookupLifetime))
+	if a.covers("a.b.3") {
+		t.Error("the prefix has not expired")
+	}
+}

@@ -17,6 +17,10 @@ func (c *receiverCheck) startLookup() {
 		return
 	}
 	filter := c.tracker.asked.widen(subjects, time.Now())
+	prefix := c.tracker.asked.narrow(subjects)
+	if prefix != "" { // no message waits for this lookup, because it may find the silent stream, too
+		c.goroutines.Go(func() { c.lookUpFilter(prefix+">", func() { c.tracker.asked.prefixes[prefix] = true }) })
+	}
 	c.isLookingUp = true
 	c.goroutines.Go(func() {
 		if filter == "" {
@@ -50,17 +54,22 @@ func (c *receiverCheck) lookUpAll(filter string) {
 	ctx, cancel := context.WithTimeout(context.Background(), storeRetryWait)
 	c.goroutines.Go(func() {
 		defer cancel()
-		if err := c.finder.findAll(filter); err != nil {
-			return
-		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		now := c.expireLookups()
-		c.tracker.asked.addFilter(filter)
-		c.tracker.lookupDone(nil, now)
-		c.wakeUp()
+		c.lookUpFilter(filter, func() { c.tracker.asked.addFilter(filter) })
 	})
 	<-ctx.Done()
+}
+
+// lookUpFilter looks up a wildcard subject. After a success, it calls record with mu held.
+func (c *receiverCheck) lookUpFilter(filter string, record func()) {
+	if err := c.finder.findAll(filter); err != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.expireLookups()
+	record()
+	c.tracker.lookupDone(nil, now)
+	c.wakeUp()
 }
 
 // expireLookups removes the results that do not count any more. The caller holds mu.

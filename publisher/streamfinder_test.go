@@ -244,3 +244,24 @@ func TestSlowStreamWithoutAcksDelaysOnlyTheFirstMessage(t *testing.T) {
 		}
 	})
 }
+
+func TestSilentStreamCostsNoRequestPerID(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const rounds, perRound = 20, 40
+		pub, requests := besideTwoStreams(t, time.Hour)
+		for round := range rounds {
+			for n := range perRound {
+				subject := fmt.Sprint([]string{"prices.", "status."}[n%2], round*perRound+n)
+				testenv.Must(t, pub.Publish(t.Context(), subject, nil))
+			}
+			testenv.Must(t, pub.Flush(t.Context()))
+		}
+		if requests.Load() > rounds*perRound/2 {
+			t.Errorf("%d requests for %d subjects", requests.Load(), rounds*perRound)
+		}
+		err := pub.PublishSync(t.Context(), "audit.1", nil)
+		if err == nil {
+			t.Error("a message to the silent stream counts as received")
+		}
+	})
+}
