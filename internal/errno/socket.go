@@ -5,19 +5,21 @@ import "syscall"
 // Windows has these numbers for the errors of sockets (winsock2.h). No other system uses them, so they need no build tag.
 // The constants of package syscall count on Windows, too, because simulated networks return them.
 const (
-	wsaEMFILE       syscall.Errno = 10024
-	wsaEMSGSIZE     syscall.Errno = 10040
-	wsaEADDRINUSE   syscall.Errno = 10048
-	wsaENETDOWN     syscall.Errno = 10050
-	wsaENETUNREACH  syscall.Errno = 10051
-	wsaENETRESET    syscall.Errno = 10052
-	wsaECONNABORTED syscall.Errno = 10053
-	wsaECONNRESET   syscall.Errno = 10054
-	wsaENOBUFS      syscall.Errno = 10055
-	wsaESHUTDOWN    syscall.Errno = 10058
-	wsaECONNREFUSED syscall.Errno = 10061
-	wsaEHOSTDOWN    syscall.Errno = 10064
-	wsaEHOSTUNREACH syscall.Errno = 10065
+	wsaEMFILE        syscall.Errno = 10024
+	wsaEMSGSIZE      syscall.Errno = 10040
+	wsaEAFNOSUPPORT  syscall.Errno = 10047
+	wsaEADDRINUSE    syscall.Errno = 10048
+	wsaEADDRNOTAVAIL syscall.Errno = 10049
+	wsaENETDOWN      syscall.Errno = 10050
+	wsaENETUNREACH   syscall.Errno = 10051
+	wsaENETRESET     syscall.Errno = 10052
+	wsaECONNABORTED  syscall.Errno = 10053
+	wsaECONNRESET    syscall.Errno = 10054
+	wsaENOBUFS       syscall.Errno = 10055
+	wsaESHUTDOWN     syscall.Errno = 10058
+	wsaECONNREFUSED  syscall.Errno = 10061
+	wsaEHOSTDOWN     syscall.Errno = 10064
+	wsaEHOSTUNREACH  syscall.Errno = 10065
 )
 
 // IsReset reports whether the peer, or its machine, closed the connection abruptly.
@@ -30,6 +32,12 @@ func IsRefused(err error) bool { return isOneOf(err, syscall.ECONNREFUSED, wsaEC
 
 // IsUnreachable reports whether this machine or a router reported that there is no host at an address.
 func IsUnreachable(err error) bool { return isOneOf(err, syscall.EHOSTUNREACH, wsaEHOSTUNREACH) }
+
+// IsNoRoute reports whether a dial has found no route, or this machine has no address of that IP version.
+func IsNoRoute(err error) bool {
+	return IsUnreachable(err) ||
+		isOneOf(err, syscall.ENETUNREACH, syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT, wsaENETUNREACH, wsaEADDRNOTAVAIL, wsaEAFNOSUPPORT)
+}
 
 // IsInUse reports whether another socket has a local address.
 func IsInUse(err error) bool { return isOneOf(err, syscall.EADDRINUSE, wsaEADDRINUSE) }

@@ -160,3 +160,44 @@ func TestOnlyLastingFailuresSlowTheSearch(t *testing.T) {
 		}
 	}
 }
+
+func TestLoginOfNATSJSDoesNotShortenTheWait(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *fakeServer, p *running) {
+		for _, step := range []struct {
+			lang string
+			wait time.Duration
+		}{{"nats.js", lines.MaxSearch}, {"go", restartWait}, {"nats.js", restartWait}} {
+			s.isDown.Store(false)
+			answerPings(s.loginAs(t, p, `CONNECT {"verbose":false,"lang":"`+step.lang+"\"}\r\n"))
+			s.isDown.Store(true)
+			p.wantFirstLine(t, "-ERR", step.wait, step.wait+search.MaxWaitAtFirst)
+		}
+	})
+}
+
+func TestMissingIPv6DoesNotPreventTheRefusal(t *testing.T) {
+	for name, tc := range map[string]struct {
+		other         string
+		err, otherErr error
+		wait          time.Duration
+	}{
+		"no route":      {"[::1]:1", syscall.ECONNREFUSED, syscall.ENETUNREACH, restartWait},
+		"no address":    {"[::1]:1", syscall.ECONNREFUSED, syscall.EADDRNOTAVAIL, restartWait},
+		"another error": {"[::1]:1", syscall.ECONNREFUSED, syscall.EMFILE, lines.MaxSearch},
+		"both are cut":  {"[::1]:1", syscall.ENETUNREACH, syscall.ENETUNREACH, lines.MaxSearch},
+		"IPv4 is cut":   {"127.0.0.1:1", syscall.ECONNREFUSED, syscall.ENETUNREACH, lines.MaxSearch},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				other := &failingNetwork{network: memnet.New(), address: tc.other}
+				other.err.Store(&tc.otherErr)
+				s := startFakeOn(t, other.network, plainInfo, nil)
+				n := &failingNetwork{network: other, address: strings.TrimPrefix(s.url, "nats://")}
+				p := start(t, Config{Servers: s.url + ",nats://" + tc.other, network: n})
+				answerPings(s.login(t, p))
+				n.err.Store(&tc.err)
+				p.wantFirstLine(t, "-ERR", tc.wait, tc.wait+search.MaxWaitAtFirst)
+			})
+		})
+	}
+}

@@ -317,8 +317,14 @@ func (s *fakeServer) login(t *testing.T, p *running) (client, server *rawconn.Co
 // loginWith is login for a client that sends these operations before its PING.
 func (s *fakeServer) loginWith(t *testing.T, p *running, operations string) (client, server *rawconn.Conn) {
 	t.Helper()
+	return s.loginAs(t, p, hello+operations)
+}
+
+// loginAs is login for a client with its own CONNECT line.
+func (s *fakeServer) loginAs(t *testing.T, p *running, connect string) (client, server *rawconn.Conn) {
+	t.Helper()
 	client = p.dial(t)
-	testenv.Must(t, client.Send(hello+operations+"PING\r\n"))
+	testenv.Must(t, client.Send(connect+"PING\r\n"))
 	server = s.accept(t)
 	awaitLine(t, server, "PING")
 	testenv.Must(t, server.Send("PONG\r\n"))

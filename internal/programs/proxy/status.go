@@ -29,8 +29,8 @@ type status struct {
 	hub                    liveness.Hub // only counts the events
 	sent, received         tally
 	serverErrors, refusals atomic.Int64
-	hasHadLogin            atomic.Bool
-	dropped                tally // messages for clients that hung until their connection ended
+	mayBlockClients        atomic.Bool // a library has logged in that may block calls while it waits for an INFO
+	dropped                tally       // messages for clients that hung until their connection ended
 
 	mu sync.Mutex
 
@@ -142,7 +142,9 @@ func (st *status) login(s *session, id identity) (isRetry bool) {
 	}
 	c := &clientState{id: id, server: s.server, since: time.Now()}
 	st.add(s, c)
-	st.hasHadLogin.Store(true)
+	if id.Lang != "nats.js" { // it blocks no call, and gives up after only 10 refusals
+		st.mayBlockClients.Store(true)
+	}
 	st.failedLogins = nil
 	if !st.retries[s] {
 		st.addNew(c)
