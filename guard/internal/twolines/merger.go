@@ -1,7 +1,6 @@
 package twolines
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"vigil/guard/internal/transport"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/fifo"
 )
 
 // Owner finds the spare connection for a Merger, and decides when to compare the lines.
@@ -79,7 +79,9 @@ type Merger struct {
 	spare      *Spare              // nil without one
 	open       map[*Spare]struct{} // spare, and earlier ones that are still open for replies
 	protection merge.Protection
-	hasDenial  bool // some subscription has got a permission violation since the last comparison
+	hasDenial  bool     // some subscription has got a permission violation since the last comparison
+	steps      int64    // counts the calls of do
+	limitStep  [2]int64 // by merge.Side: the step of the latest OnSubscriptionLimit
 }
 
 // NewMerger returns the merger of nc, whose latest transport is own. It does not wait.
@@ -281,6 +283,7 @@ func (m *Merger) do(f func()) {
 	defer m.workMu.Unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.steps++
 	f()
 }
 
@@ -332,7 +335,7 @@ func (q *callQueue) run(f func()) {
 func (q *callQueue) advance() func() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.calls = slices.Delete(q.calls, 0, 1)
+	q.calls = fifo.Drop(q.calls, 1)
 	if len(q.calls) == 0 {
 		return nil
 	}

@@ -275,6 +275,11 @@ func (m *Merger) OnSubscriptionLimit(nc *nats.Conn) {
 }
 
 func (m *Merger) refuseNewLocked(side merge.Side) {
+	isRepeat := m.limitStep[side] == m.steps-1
+	m.limitStep[side] = m.steps
+	if isRepeat { // no subscription can be new, so one search serves a series of errors
+		return
+	}
 	for _, sub := range m.subs.All() {
 		s := sub.State
 		at := sub.At(side)
@@ -282,9 +287,9 @@ func (m *Merger) refuseNewLocked(side merge.Side) {
 		isUndecided := at.Refusal == nil && !s.at[side].isAccepted
 		if at.IsRequested && isNew && isUndecided {
 			s.refuseLocked(side, errMayBeOverLimit)
+			m.compareSoon()
 		}
 	}
-	m.compareSoon()
 }
 
 // OnPermissionViolation is called for that error on either connection. The next comparison finds
