@@ -80,7 +80,7 @@ func measureSubscriptions(b *testing.B, connect func() costClient) {
 }
 
 func measureIdleReaders(b *testing.B, c costClient, kind string) {
-	const n, seconds = 100, 3
+	const n, seconds = 100, 16 // longer than nats.go's heartbeat
 	defer c.close()
 	reportCPU(b, "start", n, func() {
 		for i := range n {
