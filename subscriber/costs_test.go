@@ -38,13 +38,18 @@ func TestReadersTickTogetherAndNeverLate(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const interval = 450 * time.Millisecond
 		c := connSignal{began: time.Now()}
-		for range 100 {
-			age := time.Since(c.began)
-			wait := c.untilTick(interval)
-			if wait <= 0 || wait > interval || (age+wait)%interval != 0 {
-				t.Errorf("at %v, the next tick is in %v", age, wait)
+		for i := range 100 {
+			for range 4 {
+				wait := c.untilTick(interval)
+				if wait < interval*3/4 || wait > interval {
+					t.Errorf("the next tick is in %v", wait)
+				}
+				time.Sleep(wait)
 			}
-			time.Sleep(10 * time.Millisecond)
+			if age := time.Since(c.began); age%interval != 0 {
+				t.Errorf("the fourth tick is at %v", age)
+			}
+			time.Sleep(time.Duration(10*i) * time.Millisecond)
 		}
 	})
 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"net"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -176,28 +177,24 @@ func TestLoginOfNATSJSDoesNotShortenTheWait(t *testing.T) {
 }
 
 func TestMissingIPv6DoesNotPreventTheRefusal(t *testing.T) {
+	first := search.Target{Address: "192.0.2.1:1", URL: &url.URL{Host: "a:1"}}
+	ipv6 := search.Target{Address: "[2001:db8::1]:1", URL: first.URL}
 	for name, tc := range map[string]struct {
-		other         string
-		err, otherErr error
-		wait          time.Duration
+		firstIsDown bool
+		other       search.Target
+		err         error
+		waits       bool
 	}{
-		"no route":      {"[::1]:1", syscall.ECONNREFUSED, syscall.ENETUNREACH, restartWait},
-		"no address":    {"[::1]:1", syscall.ECONNREFUSED, syscall.EADDRNOTAVAIL, restartWait},
-		"another error": {"[::1]:1", syscall.ECONNREFUSED, syscall.EMFILE, lines.MaxSearch},
-		"both are cut":  {"[::1]:1", syscall.ENETUNREACH, syscall.ENETUNREACH, lines.MaxSearch},
-		"IPv4 is cut":   {"127.0.0.1:1", syscall.ECONNREFUSED, syscall.ENETUNREACH, lines.MaxSearch},
+		"no route":       {true, ipv6, syscall.ENETUNREACH, false},
+		"no address":     {true, ipv6, syscall.EADDRNOTAVAIL, false},
+		"another error":  {true, ipv6, syscall.EMFILE, true},
+		"both are cut":   {false, ipv6, syscall.ENETUNREACH, true},
+		"IPv4 is cut":    {true, search.Target{Address: "192.0.2.2:1", URL: first.URL}, syscall.ENETUNREACH, true},
+		"another server": {true, search.Target{Address: ipv6.Address, URL: &url.URL{Host: "b:1"}}, syscall.ENETUNREACH, true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
-				other := &failingNetwork{network: memnet.New(), address: tc.other}
-				other.err.Store(&tc.otherErr)
-				s := startFakeOn(t, other.network, plainInfo, nil)
-				n := &failingNetwork{network: other, address: strings.TrimPrefix(s.url, "nats://")}
-				p := start(t, Config{Servers: s.url + ",nats://" + tc.other, network: n})
-				answerPings(s.login(t, p))
-				n.err.Store(&tc.err)
-				p.wantFirstLine(t, "-ERR", tc.wait, tc.wait+search.MaxWaitAtFirst)
-			})
-		})
+		waits := mayAnswer([]search.Target{first, tc.other}, map[string]bool{first.Address: tc.firstIsDown}, map[string]error{tc.other.Address: tc.err})
+		if waits != tc.waits {
+			t.Errorf("%s: the client waits: %v, want %v", name, waits, tc.waits)
+		}
 	}
 }
