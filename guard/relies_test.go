@@ -167,7 +167,7 @@ func TestCheckAcceptsEachRelease(t *testing.T) {
 func natsReleases(t *testing.T) []string {
 	out, err := runGo(t, "list", "-m", "-versions", natsModule)
 	if err != nil {
-		t.Skipf("UNSUPPORTED: no list of nats.go's releases: %s", out)
+		t.Fatalf("no list of nats.go's releases: %s", out)
 	}
 	releases := slices.DeleteFunc(strings.Fields(out)[1:], func(v string) bool { return strings.Contains(v, "-") })
 	if len(releases) < 2 {

@@ -46,11 +46,19 @@ jobs:
       - name: Run the quick tests
         run: go test -count=1 ./...
 
-  # An upstream release can fail this job without a change in Vigil, so it does not judge pull requests.
-  newest:
+  # These checks take long, or can fail without a change in Vigil. So they do not judge pull requests.
+  weekly:
     if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        check:
+          - .ci/newest
+          - .ci/fuzz
+          - .ci/older-servers
+          - go run golang.org/x/vuln/cmd/govulncheck@latest ./...
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
@@ -58,5 +66,5 @@ jobs:
           go-version: stable
       - name: Allow network namespaces to ordinary users
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - name: Run the tests with the newest NATS modules
-        run: .ci/newest
+      - name: Run the check
+        run: ${{ matrix.check }}

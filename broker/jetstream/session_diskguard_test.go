@@ -69,7 +69,7 @@ func TestSmallDisk(t *testing.T) {
 	t.Parallel()
 	const size = 32 * mb
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
-		t.Skipf("this system does not let tests mount a file system: %v %s", err, out)
+		testenv.NeedHosts(t, fmt.Errorf("this system does not let tests mount a file system: %w %s", err, out))
 	}
 	port, monitor, dir := testenv.Port(t), testenv.Port(t), t.TempDir()
 	child := startChild(t, port, monitor, dir, "unshare", "-rm", "sh", "-c", fmt.Sprintf(`mount -t tmpfs -o size=%d tmpfs "$0" && exec "$@"`, size), dir)
