@@ -7,8 +7,6 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"vigil/broker"
 	"vigil/broker/conf"
 	"vigil/internal/testsupport/testenv"
@@ -17,9 +15,7 @@ import (
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
 	testenv.SideBySide(8)
-	// The file store of nats-server 2.10 never ends this goroutine.
-	storeClock := goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server.getAccessTime.func1.1")
-	os.Exit(testenv.Run(m, append(testenv.ObjectStoreLeak, storeClock)...))
+	os.Exit(testenv.Run(m, testenv.ObjectStoreLeak...))
 }
 
 // withLongLogins replaces the default timeouts for logins and TLS handshakes. A busy machine can

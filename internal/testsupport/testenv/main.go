@@ -39,6 +39,9 @@ func Run(m *testing.M, ignore ...goleak.Option) int {
 // FindLeaks returns an error if other goroutines still run after Patience. goleak itself polls for only 0.4 s, and a
 // cancelled goroutine can need longer on a busy machine.
 func FindLeaks(ignore ...goleak.Option) error {
+	// The file store of nats-server 2.10 never ends this goroutine.
+	storeClock := goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server.getAccessTime.func1.1")
+	ignore = append([]goleak.Option{storeClock}, ignore...)
 	deadline := time.Now().Add(Patience)
 	for {
 		err := goleak.Find(ignore...)
