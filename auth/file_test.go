@@ -205,6 +205,7 @@ func FuzzCredentials(f *testing.F) {
 	file, seed, token := credentials(f, time.Now())
 	_, other, _ := user(f)
 	for _, text := range []string{file, "---\n" + file, "------\n" + file, token + "\n" + seed, other + "\n" + file, file + other, seed, "",
+		other + "\n------\na.b.c\n------\n------\n" + seed + "\n------",
 		"---\na.b.c\n---\n---\nSU\n---", "------\n" + seed + "\n------\n" + other + "\n------\n"} {
 		f.Add([]byte(text))
 		for _, name := range []string{"UTF-16", "big-endian without", "CRLF", "trailing spaces"} {
@@ -215,6 +216,10 @@ func FuzzCredentials(f *testing.F) {
 		text := decode(raw)
 		ourSeed, ourJWT := findSeed(text), findJWT(text)
 		_ = new(Identity).setJWT(ourJWT, ourSeed, nonce)
+		// The two disagree if the last block lacks its line break: only jwt finds that block, as this package does.
+		if strings.HasSuffix(string(text), "---") {
+			text = []byte(string(text) + "\n")
+		}
 		for name, their := range map[string]struct {
 			seed func([]byte) (nkeys.KeyPair, error)
 			jwt  func([]byte) (string, error)
