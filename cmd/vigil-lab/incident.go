@@ -69,7 +69,7 @@ func incidentCommand() *cobra.Command {
 	registerTLS(cmd, &run.TLS)
 	registerJSON(cmd, &asJSON)
 	cmd.Flags().Var(cli.Time(&run.Outage, 0), "outage", "how long the host is away (default 12s)")
-	cmd.Flags().StringVar(&svg, "svg", "", "also write a chart to this file: what nats.go misses without and with the guard")
+	cmd.Flags().StringVar(&svg, "svg", "", "also write a chart to this file: what nats.go, the guard and Vigil's subscriber miss")
 	return cmd
 }
 

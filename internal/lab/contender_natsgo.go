@@ -22,7 +22,7 @@ func natsEvery(interval time.Duration, outstanding int) []nats.Option {
 // natsContender returns nats.go with these options. All other options have their defaults.
 func natsContender(name, about string, maxDetection time.Duration, maxDetectionText string, options ...nats.Option) Contender {
 	join := func(_ context.Context, p JoinConfig) (Client, error) {
-		onReconnect := nats.ReconnectHandler(func(*nats.Conn) { p.Report(Event{Kind: EventConnected}) })
+		onReconnect := nats.ReconnectHandler(func(nc *nats.Conn) { p.Report(Event{Kind: EventConnected, Server: nc.ConnectedAddr()}) })
 		return joinNATS(name, p, append([]nats.Option{reportDisconnects(p.Report), onReconnect}, options...)...)
 	}
 	return Contender{Name: name, About: about, MaxDetection: maxDetection, MaxDetectionText: maxDetectionText, Blocks: true, Join: join}

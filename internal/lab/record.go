@@ -33,6 +33,8 @@ type Event struct {
 	To   int64 `json:"to,omitempty"`
 	// Kept is set for EventConnected if the stale connection works again: the client has not closed it.
 	Kept bool `json:"kept,omitempty"`
+	// Server is the URL or the address of the server for EventConnected, if the client reports it.
+	Server string `json:"server,omitempty"`
 }
 
 // EventKind is the kind of an [Event].

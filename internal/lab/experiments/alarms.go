@@ -84,6 +84,6 @@ func (a Alarms) Run(ctx context.Context) ([]AlarmResult, error) {
 // WriteAlarms writes a table for each broker.
 func WriteAlarms(w io.Writer, results []AlarmResult) {
 	writeTables(w, []string{"false alarms a minute", "missed in the pause"}, results, func(r AlarmResult) (string, table.Row) {
-		return r.Broker, table.Row{clientNames[r.Contender], fmt.Sprintf("%.0f", r.FalseAlarmsPerMin), r.MissedInPause}
+		return r.Broker, table.Row{clientNames[r.Contender], fmt.Sprintf("%.3g", r.FalseAlarmsPerMin), r.MissedInPause}
 	})
 }

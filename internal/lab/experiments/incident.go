@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -74,15 +75,12 @@ type Result struct {
 	Broken string `json:"-"`
 
 	gaps []period // when the missed messages were published
+	// isAtOldBroker is set if the client returned to the restarted broker of a pair, which the publisher has left.
+	isAtOldBroker bool
 }
 
 // period is a span of time. Both ends count from the power loss.
 type period struct{ from, to time.Duration }
-
-// undetected reports whether the client had not detected the power loss when the host was on again.
-func (r Result) undetected() bool {
-	return r.DetectedMS == nil || *r.DetectedMS > r.Outage.Milliseconds()
-}
 
 // resumedInOutage reports whether the client received again while the host was off.
 func (r Result) resumedInOutage() bool {
@@ -122,7 +120,8 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		members := slices.Concat(stages[2*k].Members, stages[2*k+1].Members)
 		for _, c := range clientsOf(broker) {
 			m := members[slices.IndexFunc(members, func(m *lab.ClientProcess) bool { return m.Name == c.Name })]
-			r := measure(m)
+			isAtOldBroker := stages[2*k].Pair && !c.Streams && returnedTo(stages[2*k].Servers[0].Addr(), m.Trace)
+			r := measure(m, isAtOldBroker)
 			r.Broker, r.Fault, r.Mode, r.Contender, r.RunID = broker, FaultCrash, i.Mode, c.Name, id
 			all = append(all, r)
 		}
@@ -143,8 +142,18 @@ func clientsOf(broker string) []lab.Contender {
 	return slices.DeleteFunc(lab.ForIncident(), func(c lab.Contender) bool { return c.Only != "" && c.Only != serversOf(broker) })
 }
 
+// returnedTo reports whether the client's last reconnect was to addr.
+func returnedTo(addr string, t lab.Trace) bool {
+	for _, e := range slices.Backward(t.Events) {
+		if e.Kind == lab.EventConnected {
+			return strings.HasSuffix(e.Server, addr)
+		}
+	}
+	return false
+}
+
 // measure returns a client's result. It ignores messages that were published after the host was on again.
-func measure(c *lab.ClientProcess) Result {
+func measure(c *lab.ClientProcess, isAtOldBroker bool) Result {
 	t := c.Trace
 	t.Taken = slices.DeleteFunc(slices.Clone(t.Taken), func(n lab.Number) bool { return n.At.After(t.Ended) })
 	t.Rules = lab.Rules{ShouldClose: true, MaxDetection: c.MaxDetection, MaxDetectionKnown: true}
@@ -156,8 +165,9 @@ func measure(c *lab.ClientProcess) Result {
 	if measured.Resumed && (isGapUnrelated || measured.ResumedMS == nil) {
 		measured.ResumedMS = firstArrival(t)
 	}
-	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began), gaps: gapsOf(t)}
+	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began), gaps: gapsOf(t), isAtOldBroker: isAtOldBroker}
 	if c.Name == "vigil" || c.Redundant {
+		measured.Resumed = measured.Resumed || isAtOldBroker // a broker without a publisher is not the client's fault
 		r.Broken = lab.Broken(true, measured, conduct, lab.Exceptions{Protected: c.Redundant})
 	}
 	return r

@@ -18,16 +18,17 @@ var chartRows = []struct{ contender, label string }{
 	{"nats.go-1s", "with a PING every second"},
 	{"nats.go-guarded", "with guard.Option"},
 	{lab.GuardedRedundantName, "with guard.Subscribe"},
+	{"vigil", "Vigil's subscriber"},
 }
 
 // The layout of the chart, in pixels.
 const (
-	chartWidth, chartHeight = 900, 224
+	chartWidth, chartHeight = 900, 256
 	barsLeft, barsRight     = 220.0, 650.0
-	barsTop, barsBottom     = 40.0, 164.0
+	barsTop, barsBottom     = 40.0, 196.0
 	barHeight, rowHeight    = 20.0, 32.0
 	textOffset              = 15.0 // from the top of a bar to the baseline of its text
-	legendTop               = 194.0
+	legendTop               = 226.0
 )
 
 // The colours of the bars also differ in brightness, for readers who cannot distinguish hues.
@@ -44,7 +45,7 @@ type chart struct {
 	axis period
 }
 
-// WriteChart draws the results of [Incident.Run] as SVG: which messages nats.go has missed, without and with the guard.
+// WriteChart draws the results of [Incident.Run] as SVG: which messages the clients in chartRows have missed.
 // The title has the same numbers, so it can serve as the picture's alternative text.
 func (i Incident) WriteChart(w io.Writer, results []Result) error {
 	i = i.withDefaults()
@@ -94,8 +95,10 @@ func (c chart) drawRow(top float64, label string, r Result) {
 	switch {
 	case r.Missed == 0:
 		style = `font-weight="bold"`
-	case !r.resumedInOutage():
+	case r.ResumedMS == nil:
 		count += ", and still waiting"
+	case !r.resumedInOutage():
+		count += ", back after " + formatSeconds(*r.ResumedMS)
 	}
 	c.Text(barsRight+10, top+textOffset, style, count)
 }

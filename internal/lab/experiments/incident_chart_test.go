@@ -35,8 +35,8 @@ func parseChart(t *testing.T, svg string) (c parsedChart) {
 
 func TestChart(t *testing.T) {
 	results := []Result{{Result: lab.Result{Broker: lab.Vigil, Contender: "nats.go", Missed: 99}}} // not shown
-	for k, missed := range []int{16, 3, 2, 0} {
-		r := measure(&lab.ClientProcess{Trace: trace(time.Duration(missed)*time.Second, 2, 2+missed)})
+	for k, missed := range []int{16, 3, 2, 0, 20} {
+		r := measure(&lab.ClientProcess{Trace: trace(time.Duration(missed)*time.Second, 2, 2+missed)}, false)
 		r.Broker, r.Contender = lab.NATSServer, chartRows[k].contender
 		results = append(results, r)
 	}
@@ -45,10 +45,10 @@ func TestChart(t *testing.T) {
 	testenv.Must(t, incident.WriteChart(&out, results))
 	c := parseChart(t, out.String())
 
-	if want := "8 s after a server's power loss: nats.go as installed 11, with a PING every second 3, with guard.Option 2, with guard.Subscribe 0"; !strings.HasSuffix(c.Title, want) {
+	if want := "8 s after a server's power loss: nats.go as installed 11, with a PING every second 3, with guard.Option 2, with guard.Subscribe 0, Vigil's subscriber 11"; !strings.HasSuffix(c.Title, want) {
 		t.Errorf("title %q, want %q", c.Title, want)
 	}
-	for _, want := range []string{"11 missed, and still waiting", "3 missed", "2 missed", "0 missed", "8 s", "200 messages a second, three nats-servers, simulated by a proxy"} {
+	for _, want := range []string{"11 missed, back after 16.0 s", "11 missed, and still waiting", "3 missed", "2 missed", "0 missed", "8 s", "200 messages a second, three nats-servers, simulated by a proxy"} {
 		if !slices.Contains(c.Texts, want) {
 			t.Errorf("%q is not in %q", want, c.Texts)
 		}
@@ -59,7 +59,7 @@ func TestChart(t *testing.T) {
 			gaps = append(gaps, [3]float64{bar.X, bar.Y, bar.Width})
 		}
 	}
-	if want := [][3]float64{{306, 40, 8 * 43}, {306, 72, 3 * 43}, {306, 104, 2 * 43}}; !slices.Equal(gaps, want) {
+	if want := [][3]float64{{306, 40, 8 * 43}, {306, 72, 3 * 43}, {306, 104, 2 * 43}, {306, 168, 8 * 43}}; !slices.Equal(gaps, want) {
 		t.Errorf("x, y and width of the gaps are %v, want %v", gaps, want)
 	}
 	if incident.WriteChart(io.Discard, results[:2]) == nil {

@@ -22,7 +22,7 @@ var clientNames = map[string]string{
 	"vigil-1s":               "Vigil, within 1 s",
 	"vigil-10s":              "Vigil, within 10 s",
 	"vigil-replay":           "Vigil, reading a stream",
-	lab.GuardedRedundantName: "nats.go, two servers",
+	lab.GuardedRedundantName: "guard.Subscribe",
 	"nats.go-guarded":        "nats.go with the guard",
 	lab.ProxiedNATSName:      "nats.go behind the proxy",
 	"nats.go-1s":             "nats.go, PING 1 s × 2",
@@ -50,8 +50,10 @@ func (i Incident) About(reason error) string {
 // WriteResults writes a table for each broker, and below them sentences that compare Vigil's subscriber with nats.go.
 func WriteResults(w io.Writer, results []Result) {
 	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
-	fmt.Fprint(w, "The rows with two servers need a cluster, and Vigil's broker has none.\n")
-	report.WriteText(w, clusterNote, 80, "")
+	report.WriteText(w, tableNote, 80, "")
+	if slices.ContainsFunc(results, func(r Result) bool { return r.isAtOldBroker }) {
+		report.WriteText(w, oldBrokerNote, 80, "")
+	}
 	fmt.Fprintln(w)
 	report.WriteText(w, summary(results), 80, "")
 	fmt.Fprintln(w)
@@ -62,14 +64,18 @@ func WriteResults(w io.Writer, results []Result) {
 	}
 }
 
-// clusterNote explains why the row "Vigil" differs in the two tables.
-const clusterNote = "Vigil's subscriber misses the 1.8 s until the detection (usually about 360 messages), but in a cluster " +
-	"only about 70, because it also subscribes at a second server as soon as a PONG is 0.3 s late."
+// tableNote explains the last column, and why the two tables differ.
+const tableNote = `"Missed" counts only messages that were published while the host was off. "Vigil, two servers" and ` +
+	"guard.Subscribe (for nats.go) need a cluster, and Vigil's broker has none. In a cluster, Vigil's subscriber can " +
+	"miss fewer messages, because it also subscribes at a second server as soon as a PONG is 0.3 s late."
+
+const oldBrokerNote = `"Back at the old broker": the client reconnected to the restarted broker. It receives nothing there, ` +
+	"because the publisher stays at the second broker, and the two are not connected."
 
 // proxyNote follows the results that were measured with the proxy.
 const proxyNote = "These results were measured with a proxy. Its kernel acknowledges data for the dead server, so TCP keep-alive " +
-	"detects nothing, and the server looks paused. A client that does not detect the proxy waits up to 5 s for a paused " +
-	"server. Config.PausedWait = -1 turns that off."
+	"detects nothing, and the server looks paused. Unlike a restarted host, the proxy does not reset old connections. " +
+	"A client that does not detect the proxy waits up to 5 s for a paused server. Config.PausedWait = -1 turns that off."
 
 // writeTables writes a table for each broker. row returns the broker of a result, and its table row.
 func writeTables[R any](w io.Writer, columns []string, results []R, row func(R) (broker string, row table.Row)) {
@@ -93,16 +99,19 @@ func writeTables[R any](w io.Writer, columns []string, results []R, row func(R) 
 
 // row returns the client's row in the table.
 func (r Result) row() table.Row {
-	name, missed := clientNames[r.Contender], fmt.Sprint(r.Missed)
-	switch {
-	case r.undetected() && r.resumedInOutage(): // from its second server, in an outage shorter than its detection time
-		return table.Row{name, "–", text.FgGreen.Sprint(formatSeconds(*r.ResumedMS)), missed}
-	case r.undetected():
-		return table.Row{name, "–", text.FgRed.Sprint("still receives nothing"), missed + " so far"}
-	case r.ResumedMS == nil:
-		return table.Row{name, formatSeconds(*r.DetectedMS), text.FgRed.Sprint("not within the run"), missed}
+	detected, resumed := "–", text.FgRed.Sprint("not within the run")
+	if r.DetectedMS != nil {
+		detected = formatSeconds(*r.DetectedMS)
 	}
-	return table.Row{name, formatSeconds(*r.DetectedMS), text.FgGreen.Sprint(formatSeconds(*r.ResumedMS)), missed}
+	switch {
+	case r.resumedInOutage():
+		resumed = text.FgGreen.Sprint(formatSeconds(*r.ResumedMS))
+	case r.ResumedMS != nil:
+		resumed = formatSeconds(*r.ResumedMS)
+	case r.isAtOldBroker:
+		resumed = "back at the old broker"
+	}
+	return table.Row{clientNames[r.Contender], detected, resumed, r.Missed}
 }
 
 // formatSeconds formats a time with one decimal, or with two if it is below a second.
@@ -141,8 +150,18 @@ func summary(results []Result) string {
 	}
 	redundant, vigil, natsGo := resultOf(lab.RedundantName), resultOf("vigil"), resultOf("nats.go")
 	text := fmt.Sprintf("When the host of a nats-server lost power, Vigil's subscriber missed %d messages if it was subscribed at two servers, and %d with its defaults.", redundant.Missed, vigil.Missed)
-	if natsGo.undetected() {
-		text += fmt.Sprintf(" nats.go as installed missed %d, and was still waiting for the first server when the host was back after %g s.", natsGo.Missed, natsGo.Outage.Round(100*time.Millisecond).Seconds())
+	text += fmt.Sprintf(" nats.go as installed missed %d in the %g s until the host was back. ", natsGo.Missed, natsGo.Outage.Round(100*time.Millisecond).Seconds())
+	return text + natsGo.recovery()
+}
+
+// recovery describes when and why nats.go received again. The lab measures the reset, but not which packet caused it.
+func (r Result) recovery() string {
+	const keepAlive = " A restarted host answers the client's next packet with a reset, and on an idle connection, Go sends a TCP keep-alive probe every 15 s."
+	switch {
+	case r.ResumedMS == nil:
+		return "The run ended before it received again." + keepAlive
+	case strings.Contains(r.Cause, "reset"):
+		return fmt.Sprintf("It received again after %s, because its connection was reset.", formatSeconds(*r.ResumedMS)) + keepAlive
 	}
-	return text
+	return fmt.Sprintf("It reported %q, and received again after %s.", r.Cause, formatSeconds(*r.ResumedMS))
 }

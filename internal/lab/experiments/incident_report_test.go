@@ -36,12 +36,12 @@ func trace(lost time.Duration, from, to int) lab.Trace {
 
 // All messages count that were published before the host was back, even if the client detected the loss only later.
 func TestMeasureIncident(t *testing.T) {
-	soon := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go-1s"}, Trace: trace(3*time.Second, 2, 6)})
-	if soon.undetected() || *soon.DetectedMS != 3000 || *soon.ResumedMS != 4000 || soon.Missed != 4 || soon.ComputedMS != nil {
+	soon := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go-1s"}, Trace: trace(3*time.Second, 2, 6)}, false)
+	if *soon.DetectedMS != 3000 || *soon.ResumedMS != 4000 || soon.Missed != 4 || soon.ComputedMS != nil {
 		t.Errorf("noticed soon: %+v", soon)
 	}
-	late := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go", MaxDetection: 6 * time.Minute}, Trace: trace(15*time.Second, 2, 18)})
-	if !late.undetected() || *late.DetectedMS != 15000 || late.Missed != 11 || *late.ComputedMS != 360_000 {
+	late := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go", MaxDetection: 6 * time.Minute}, Trace: trace(15*time.Second, 2, 18)}, false)
+	if *late.DetectedMS != 15000 || late.Missed != 11 || *late.ComputedMS != 360_000 {
 		t.Errorf("noticed when the host was back: %+v", late)
 	}
 }
@@ -59,9 +59,9 @@ func TestMeasureTwoServers(t *testing.T) {
 			}
 		}
 		trace.Events = append(trace.Events, lab.Event{At: after(lost).UnixNano(), Kind: lab.EventLost, SelfDetected: true})
-		return measure(&lab.ClientProcess{Contender: lab.ForIncident()[0], Trace: trace})
+		return measure(&lab.ClientProcess{Contender: lab.ForIncident()[0], Trace: trace}, false)
 	}
-	for lost, want := range map[time.Duration]string{900 * time.Millisecond: "[0.90 s 0.05 s 0]", 1800 * time.Millisecond: "[– 0.05 s 0]"} {
+	for lost, want := range map[time.Duration]string{900 * time.Millisecond: "[0.90 s 0.05 s 0]", 1800 * time.Millisecond: "[1.8 s 0.05 s 0]"} {
 		r := measureWithout(-1, lost)
 		if got := fmt.Sprint(r.row()[1:]); got != want || r.Broken != "" {
 			t.Errorf("detected after %v: %s, broken %q; want %s", lost, got, r.Broken, want)
@@ -86,7 +86,7 @@ func TestMeasureStallAtTwoServers(t *testing.T) {
 		trace.Events = append(trace.Events,
 			lab.Event{At: after(1800 * time.Millisecond).UnixNano(), Kind: lab.EventLost, SelfDetected: true},
 			lab.Event{At: after(1900 * time.Millisecond).UnixNano(), Kind: lab.EventConnected})
-		r := measure(&lab.ClientProcess{Contender: lab.Contender{Redundant: true}, Trace: trace})
+		r := measure(&lab.ClientProcess{Contender: lab.Contender{Redundant: true}, Trace: trace}, false)
 		if *r.ResumedMS != wantResumedMS || *r.DeafMS != 1000 {
 			t.Errorf("stall at %v: resumed after %d ms, deaf for %d ms; want %d and 1000", stall, *r.ResumedMS, *r.DeafMS, wantResumedMS)
 		}
@@ -118,7 +118,7 @@ func TestWriteResults(t *testing.T) {
 		for _, c := range clientsOf(broker) {
 			r := Result{Result: lab.Result{Broker: broker, Contender: c.Name, DetectedMS: new(int64(1801)), Resumed: true, ResumedMS: new(int64(12345)), Missed: 360}, Outage: 12 * time.Second}
 			if c.Name == "nats.go" {
-				r.DetectedMS, r.Missed = new(int64(15_000)), 2400
+				r.DetectedMS, r.ResumedMS, r.Missed = new(int64(15_000)), new(int64(15_200)), 2400
 			}
 			if c.Redundant {
 				r.ResumedMS, r.Missed = new(int64(52)), 0
@@ -130,14 +130,13 @@ func TestWriteResults(t *testing.T) {
 	WriteResults(&out, results)
 	for _, want := range []string{
 		"Vigil's broker ", "nats-server ",
-		" Vigil, reading a stream │         1.8 s │                 12.3 s │         360\n",
-		" nats.go as installed    │             – │ still receives nothing │ 2400 so far\n",
-		"┼─────────────\n Vigil, two servers      │         1.8 s │                 0.05 s │           0\n",
-		" nats.go, two servers    │         1.8 s │                 0.05 s │           0\n",
-		"The rows with two servers need a cluster, and Vigil's broker has none.",
-		"only about 70",
+		" Vigil, reading a stream │         1.8 s │               12.3 s │    360\n",
+		" nats.go as installed    │        15.0 s │               15.2 s │   2400\n",
+		"┼────────\n Vigil, two servers      │         1.8 s │               0.05 s │      0\n",
+		" guard.Subscribe         │         1.8 s │               0.05 s │      0\n",
+		"published while the host was off",
 		"missed 0 messages\nif it was subscribed at two servers, and 360 with its defaults.",
-		"was back after 12 s.\n",
+		"2400 in the 12 s",
 		"Vigil and the guard report the window",
 	} {
 		if !strings.Contains(out.String(), want) {
@@ -178,5 +177,44 @@ func TestWindowSummary(t *testing.T) {
 		Result{Result: lab.Result{Broker: lab.Vigil, Contender: "vigil", Missed: 7}}) // with no window at all
 	if got := windowSummary(results); !strings.HasSuffix(got, "window: 2 (nats.go with the guard, on nats-server), 7 (Vigil, on vigil).") {
 		t.Error(got)
+	}
+}
+
+func TestRecovery(t *testing.T) {
+	for want, r := range map[string]lab.Result{
+		"The run ended before it received again.":                     {},
+		"after 15.2 s, because its connection was reset.":             {Cause: "read: connection reset by peer", ResumedMS: new(int64(15_200))},
+		`"nats: stale connection", and received again after 358.0 s.`: {Cause: "nats: stale connection", ResumedMS: new(int64(358_000))},
+	} {
+		if got := (Result{Result: r}).recovery(); !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
+		}
+	}
+}
+
+// A subscriber that receives nothing has broken its promise only if it is at the publisher's broker.
+func TestReturnToOldBroker(t *testing.T) {
+	text.DisableColors()
+	for server, want := range map[string]struct{ cell, broken string }{
+		"nats://first:4222":  {"back at the old broker", ""},
+		"nats://second:4222": {"not within the run", "did not receive again"},
+	} {
+		tr := trace(time.Second, 2, 22)
+		back := after(11 * time.Second).UnixNano()
+		tr.Events = append(tr.Events,
+			lab.Event{At: back, Kind: lab.EventConnected, Server: server},
+			lab.Event{At: back, Kind: lab.EventDeaf, From: crash.UnixNano(), To: back})
+		r := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "vigil"}, Trace: tr}, returnedTo("first:4222", tr))
+		if r.row()[2] != want.cell || r.Broken != want.broken || r.Resumed {
+			t.Errorf("at %s: row %v, broken %q, resumed %v; want %q", server, r.row(), r.Broken, r.Resumed, want)
+		}
+	}
+}
+
+func TestRareAlarmsAreNotRoundedToZero(t *testing.T) {
+	var out strings.Builder
+	WriteAlarms(&out, []AlarmResult{{Broker: lab.Vigil, Contender: "vigil", FalseAlarmsPerMin: 0.2}})
+	if !strings.Contains(out.String(), " 0.2 ") {
+		t.Error(&out)
 	}
 }
