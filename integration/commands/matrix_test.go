@@ -125,7 +125,7 @@ func checkPage(t *testing.T, page string) {
 	if strings.Contains(log.String(), "CONSOLE") {
 		t.Errorf("the page has errors: %s", &log)
 	}
-	for _, want := range []string{"<h1>nats.go would miss messages for up to 360&nbsp;s, computed from its settings, when", "nats-cluster, receiving</h2>", "(360 s)</td>", `id="cells"`} {
+	for _, want := range []string{"<h1>nats.go would miss messages for up to 360&nbsp;s, computed from its settings, when", "nats-cluster, receiving</h2>", ">(360 s)<", `id="cells"`} {
 		if !strings.Contains(string(dom), want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -59,10 +59,11 @@ type reportRow struct {
 	Fields       []reportField // one for each of reportBlock.Contenders
 }
 
-// reportField is a field of the table: its text, the missed messages or "", its CSS class and its tooltip.
+// reportField is a field of the table: its text, its CSS class, its tooltip, and the lines below the text.
 type reportField struct {
-	Text, Missed, Class, Title string
-	grade                      grade
+	Text, Class, Title string
+	Details            []string
+	grade              grade
 }
 
 // reportPicture has the time lines of all clients for one fault.
@@ -143,7 +144,7 @@ func blockOf(all []summary) reportBlock {
 		row := reportRow{Fault: k.name, About: k.about, Dead: k.dead, Fields: make([]reportField, len(b.Contenders))}
 		var cells []Cell
 		for _, s := range all[from:to] {
-			row.Fields[slices.Index(b.Contenders, s.Contender)] = reportField{s.tableText(), s.missedText(), gradeClasses[s.grade()], s.title(), s.grade()}
+			row.Fields[slices.Index(b.Contenders, s.Contender)] = reportField{s.tableText(), gradeClasses[s.grade()], s.title(), s.details(), s.grade()}
 			cells = append(cells, s.Cell)
 		}
 		b.Rows = append(b.Rows, row)
@@ -214,8 +215,8 @@ func WriteMarkdown(w io.Writer, found Findings, now time.Time) error {
 		for _, row := range block.Rows {
 			fmt.Fprintf(&b, "| %s: %s |", row.Fault, row.About)
 			for _, f := range row.Fields {
-				if f.Missed != "" {
-					f.Text += ", " + f.Missed
+				for _, detail := range f.Details {
+					f.Text += ", " + detail
 				}
 				b.WriteString(" " + f.Text + " |")
 			}

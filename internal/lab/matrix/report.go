@@ -72,6 +72,8 @@ type summary struct {
 	detected []time.Duration
 	// connected has the times of these repeats until the client had another connection, in ascending order.
 	connected []time.Duration
+	// recovered has the times until the client received again, in the repeats in which it did not detect the fault itself.
+	recovered []time.Duration
 }
 
 // summarise combines cells that differ only in their repeat. The summaries are in the order of the cells.
@@ -96,6 +98,9 @@ func summarise(cells []Cell) []summary {
 		s.closures += c.Closed
 		s.kept += c.Kept
 		s.mostMissed = max(s.mostMissed, c.Missed)
+		if c.ResumedMS != nil && c.ComputedText != "" {
+			s.recovered = append(s.recovered, time.Duration(*c.ResumedMS)*time.Millisecond)
+		}
 		if c.DetectedMS != nil && c.ComputedText == "" {
 			s.detected = append(s.detected, time.Duration(*c.DetectedMS)*time.Millisecond)
 			if c.ReconnectedMS != nil {
@@ -153,20 +158,27 @@ func (s summary) tableText() string {
 	case len(s.detected) == 0:
 		return "undetected"
 	}
-	word := rounded(report.Quantile(s.detected, 0.5))
-	if missing := len(s.cells) - len(s.detected); missing > 0 {
-		word += fmt.Sprintf(" %d/%d", len(s.detected), len(s.cells))
-	}
-	return word
+	return rounded(report.Quantile(s.detected, 0.5)) + s.shareText(len(s.detected))
 }
 
-// missedText returns the number of missed messages for a table, or "". Only the tables of a cluster have it: there, clients
+// details returns the lines below tableText. Only the tables of a cluster have the missed messages: there, clients
 // with the same detection time miss different numbers of messages.
-func (s summary) missedText() string {
-	if s.Broker != lab.NATSCluster || s.Activity == IdleActivity {
+func (s summary) details() (lines []string) {
+	if s.Broker == lab.NATSCluster && s.Activity != IdleActivity {
+		lines = append(lines, fmt.Sprintf("missed %d", s.mostMissed))
+	}
+	if len(s.recovered) > 0 {
+		lines = append(lines, "back at "+rounded(slices.Max(s.recovered))+s.shareText(len(s.recovered)))
+	}
+	return lines
+}
+
+// shareText returns a text such as " 2/3" for n of the repeats, or "" for all of them.
+func (s summary) shareText(n int) string {
+	if n == len(s.cells) {
 		return ""
 	}
-	return fmt.Sprintf("missed %d", s.mostMissed)
+	return fmt.Sprintf(" %d/%d", n, len(s.cells))
 }
 
 // seconds formats a time with two decimals, so that similar times can be compared.
@@ -250,8 +262,8 @@ func (b reportBlock) write(w io.Writer, contenders []string) {
 			word := ""
 			if n := slices.Index(b.Contenders, name); n >= 0 && r.Fields[n].Text != "" {
 				word = gradeColours[r.Fields[n].grade].Sprint(r.Fields[n].Text)
-				if missed := r.Fields[n].Missed; missed != "" {
-					word += "\n" + missed
+				for _, detail := range r.Fields[n].Details {
+					word += "\n" + detail
 				}
 			}
 			row = append(row, word)

@@ -161,9 +161,9 @@ func TestHeadline(t *testing.T) {
 		cells []Cell
 		want  string
 	}{
-		{"nats.go as it comes", all, "nats.go would miss messages for up to 360\u00a0s, computed from its settings, when its broker's host loses power. Vigil detected it after 1.8\u00a0s."},
-		{"the reader's settings", mine, "nats.go:1sx2 would miss messages for 2.9\u00a0s when its broker's host loses power. Vigil detected it after 1.8\u00a0s."},
-		{"who took part", without("nats.go"), "vigil would miss messages for 1.8\u00a0s when its broker's host loses power. "},
+		{"nats.go as it comes", all, "nats.go would miss messages for up to 360\u00a0s, computed from its settings, when its broker's host loses power and stays off. Vigil detected it after 1.8\u00a0s."},
+		{"the reader's settings", mine, "nats.go:1sx2 would miss messages for 2.9\u00a0s when its broker's host loses power and stays off. Vigil detected it after 1.8\u00a0s."},
+		{"who took part", without("nats.go"), "vigil would miss messages for 1.8\u00a0s when its broker's host loses power and stays off. "},
 		{"nothing", nil, "No broker was dead in this run. "},
 	}
 	for _, tt := range tests {
@@ -341,5 +341,30 @@ func TestVerdictOfFindings(t *testing.T) {
 	found.Cells[0].Broken = "did not detect the fault"
 	if err := found.Verdict(); err == nil || !strings.Contains(err.Error(), "power-off on nats-server, receiving: did not detect the fault") {
 		t.Errorf("a promise was broken: %v", err)
+	}
+}
+
+// A reset after the repair is no detection, but every report shows that the client has recovered.
+func TestRecoveryWithoutDetection(t *testing.T) {
+	cells := someFindings().Cells
+	back, deaf := cells[1], cells[7]
+	back.Fault, deaf.Fault = "crash-fin-lost", "crash-fin-lost"
+	back.DetectedMS, back.Resumed, back.ResumedMS = new(int64(15_000)), true, new(int64(17_000))
+	found := Findings{Cells: []Cell{back, deaf}}
+	var tables, page, review strings.Builder
+	WriteTables(&tables, found, 100)
+	err := errors.Join(WriteHTML(&page, found, time.Time{}), WriteMarkdown(&review, found, time.Time{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, got := range map[string]string{
+		"│ back at 17 s 1/2 │":                   tables.String(),
+		"(360 s)<small>back at 17 s 1/2</small>": page.String(),
+		"the FIN and all resets are lost.</h1>":  page.String(),
+		"| (360 s), back at 17 s 1/2 |":          review.String(),
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the report lacks %q:\n%s", want, got)
+		}
 	}
 }
