@@ -43,3 +43,15 @@ func TestChartFileIsCheckedFirst(t *testing.T) {
 		t.Errorf("error %v, want one that names the file", err)
 	}
 }
+
+func TestHelpBeginsWithCommands(t *testing.T) {
+	root := rootCommand()
+	if strings.Contains(root.Long, "detected_ms") {
+		t.Error("the JSON keys come before the commands")
+	}
+	for _, cmd := range root.Commands() {
+		if !cmd.Hidden && cmd.Name() != "man" && cmd.GroupID == "" {
+			t.Errorf("%s is in no group", cmd.Name())
+		}
+	}
+}

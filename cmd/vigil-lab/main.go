@@ -36,11 +36,24 @@ func rootCommand() *cobra.Command {
 	root := incidentCommand() // vigil-lab without a command runs the incident
 	root.Use, root.Version = "vigil-lab", cli.Version()
 	root.Short = "Measure what clients miss when a server's host loses power"
-	root.AddCommand(incidentCommand(), appCommand(), restartCommand(), rebootCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(),
-		growthCommand(), delaysCommand(), detectorsCommand(), lessonCommand(), cli.ManCommand(root))
+	root.Long = `Measure NATS clients and brokers on this machine. Without a command, vigil-lab runs
+"incident". For its JSON keys and exit status, see 'vigil-lab incident --help'.`
+	addGroup(root, "Faults:", incidentCommand(), appCommand(), restartCommand(), rebootCommand(), queueCommand(), matrixCommand())
+	addGroup(root, "Costs:", idleCommand(), benchCommand(), growthCommand(), delaysCommand())
+	addGroup(root, "Heartbeats:", alarmsCommand(), detectorsCommand(), lessonCommand())
+	root.AddCommand(cli.ManCommand(root))
 	// Hidden: the commands above start these as processes.
 	root.AddCommand(serveCommand(), clientCommand(), contendCommand(), vigilProxyCommand(), watchCommand(), relayCommand(), redisCommand(), companionCommand())
 	return root
+}
+
+// addGroup adds commands that the help lists under a title.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
 }
 
 // hiddenCommand returns a command that is not in the help: other commands start it as a process.
