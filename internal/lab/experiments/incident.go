@@ -26,9 +26,8 @@ type Incident struct {
 	Healthy time.Duration
 	// Outage is how long the host is off. 0 means 12 s.
 	Outage time.Duration
-	// After is how long the run continues when the host is on again. 0 means 5 s. With the default
-	// Outage, this is long enough for nats.go: 15 s after the last message it sends a TCP keep-alive
-	// probe, gets a RST, and reconnects.
+	// After is how long the run continues when the host is on again. 0 means 5 s, or longer after a short
+	// Outage: 15 s after the last message, nats.go sends a TCP keep-alive probe, gets a RST, and reconnects.
 	After time.Duration
 	// Interval is the time between two published messages. 0 means 5 ms.
 	Interval time.Duration
@@ -40,6 +39,9 @@ func (i Incident) withDefaults() Incident {
 	i.Healthy = cmp.Or(i.Healthy, 2*time.Second)
 	i.Outage = cmp.Or(i.Outage, 12*time.Second)
 	i.Interval = cmp.Or(i.Interval, 5*time.Millisecond)
+	if i.Mode != fault.Proxied { // the proxy's kernel answers the probe
+		i.After = cmp.Or(i.After, max(5*time.Second, 17*time.Second-i.Outage))
+	}
 	i.After = cmp.Or(i.After, 5*time.Second)
 	return i
 }
