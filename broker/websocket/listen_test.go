@@ -32,8 +32,10 @@ func TestUpgradeFromHTTP10(t *testing.T) {
 	if response.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatalf("the status is %s", response.Status)
 	}
-	frame, err := ws.ReadFrame(in)
-	if err != nil || !strings.HasPrefix(string(frame.Payload), "INFO ") {
-		t.Errorf("the first frame is %q: %v", frame.Payload, err)
+	_, err = ws.ReadHeader(in)
+	testenv.Must(t, err)
+	line, err := in.ReadString('\n')
+	if err != nil || !strings.HasPrefix(line, "INFO ") {
+		t.Errorf("the first frame is %q: %v", line, err)
 	}
 }
