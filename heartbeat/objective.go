@@ -155,10 +155,10 @@ func (d *objective) Answered(sent, now time.Time) {
 }
 
 // Successor returns d itself, ready for another connection. It keeps the measurements and the Config. If
-// Step has returned Dead, the length of that silence is recorded, too: the peer is connected again, so
-// this was probably a false alarm.
+// the peer is back within a Bound after Step has returned Dead, that was probably a false alarm, and the
+// length of the silence is recorded, too. A longer absence is an outage, which says nothing about delays.
 func (d *objective) Successor(now time.Time) Detector {
-	if d.dead && d.awaitingByte {
+	if d.dead && d.awaitingByte && now.Sub(d.Next()) <= d.config().Bound() {
 		d.silences.add(d.Next().Sub(d.firstProbe))
 	}
 	d.awaitingByte, d.awaitingAnswer = false, false
