@@ -4,7 +4,7 @@ import "testing"
 
 // A readiness probe must not succeed while the broker loads its streams, and has not yet dialed its hub.
 func TestRemoteIsDisconnectedBeforeItStarts(t *testing.T) {
-	b := newBroker(Config{LeafRemotes: []LeafRemote{{}}}.WithDefaults())
+	b := newBroker(Config{LeafRemotes: []LeafRemote{{}}}.WithDefaults(), explicitFields{})
 	defer b.cancelLifetime()
 	leaves := snapshots{b}.Leaves()
 	if len(leaves) != 1 || leaves[0].Conn != nil {

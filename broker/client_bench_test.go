@@ -91,7 +91,7 @@ func BenchmarkImports(b *testing.B) {
 				rules := &AccountRules{Imports: []Import{{Account: GlobalAccount, Subject: fmt.Sprintf("events.t%d.>", n)}}}
 				cfg.Accounts = append(cfg.Accounts, Account{Name: fmt.Sprint("T", n), Rules: rules})
 			}
-			publisher := discardClient(b, newBroker(cfg.WithDefaults()), 1, quietConnect)
+			publisher := discardClient(b, newBroker(cfg.WithDefaults(), explicitFields{}), 1, quietConnect)
 			const batch = 500
 			reads := make([]string, 200) // with more subjects than the cache holds
 			for n := range batch * len(reads) {

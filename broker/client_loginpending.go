@@ -16,7 +16,8 @@ import (
 // its read buffer. When the result is available, that input is parsed again.
 type pendingLogin struct {
 	logins  *logins
-	waiting throttle.Waiter // the client's place in the queue of loginChecks.slots
+	slots   *throttle.Slots
+	waiting throttle.Waiter // the client's place in the queue of slots
 	// events are the epoll events that arrived for the client during the check. They are
 	// handled afterwards.
 	events uint32
@@ -62,10 +63,11 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		}
 		// A reload or a Registrar has changed the logins since the check began: check again.
 	}
-	b, p := c.broker, &pendingLogin{logins: l}
+	b := c.broker
+	p := &pendingLogin{logins: l, slots: b.logins.slotsFor(how)}
 	c.pending, c.mustLogIn = p, true
 	startCheck := func(slot *throttle.Slot) {
-		if how != slowOther {
+		if how != slowOther && how != slowCall {
 			c.Watch.LiftFirstOpTimeout() // AuthTimeout does not apply while a hash is compared
 		}
 		// Owned by the client. Ends after the check, and Shutdown waits for it.
@@ -81,6 +83,6 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		return nil, errPending
 	}
 	// The Slot needs no deadline: it is made only after enter has found a free slot.
-	p.waiting = b.logins.slots.Enter(how == slowHash, func() { startCheck(b.logins.slots.Taken(time.Time{})) })
+	p.waiting = p.slots.Enter(how == slowHash, func() { startCheck(p.slots.Taken(time.Time{})) })
 	return nil, errPending
 }

@@ -29,7 +29,7 @@ func (d *discardStream) Close() error                   { return nil }
 
 // benchBroker returns a broker without listeners, for publishing.
 func benchBroker() *Broker {
-	return newBroker(Config{}.WithDefaults())
+	return newBroker(Config{}.WithDefaults(), explicitFields{})
 }
 
 // discardClient returns a client of b that has sent input. Its output is discarded.

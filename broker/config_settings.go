@@ -8,14 +8,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/stale"
 	"vigil/broker/internal/transport"
 )
 
 // settings are a Config, and values that are computed from it. They never change: Reload replaces
 // them.
 type settings struct {
-	cfg    Config
-	logins *logins // nil if clients need no login
+	cfg      Config // with its defaults
+	explicit explicitFields
+	logins   *logins // nil if clients need no login
 	// leafLogins are the logins of Config.LeafPort. If leaf nodes need none, they all are leafGuest.
 	leafLogins *logins
 	leafGuest  *User
@@ -28,6 +30,18 @@ type settings struct {
 	limits          map[string]Limits   // of accounts, by name
 }
 
+// explicitFields records which timeouts of a Config the user has set. Only their defaults give a busy client more time.
+type explicitFields struct{ pings, writeDeadline bool }
+
+// explicit must be called before WithDefaults.
+func (c Config) explicit() explicitFields {
+	return explicitFields{pings: c.PingInterval != 0 || c.PingMax != 0, writeDeadline: c.WriteDeadline != 0}
+}
+
+func (s *settings) pings() stale.Pings {
+	return stale.Pings{Heartbeat: s.cfg.heartbeat(), AreExplicit: s.explicit.pings}
+}
+
 // liveSettings has the current settings of a broker.
 type liveSettings struct{ atomic.Pointer[settings] }
 
@@ -35,8 +49,8 @@ type liveSettings struct{ atomic.Pointer[settings] }
 func (l *liveSettings) cfg() *Config { return &l.Load().cfg }
 
 // newSettings computes the settings for a Config. It adds the accounts of its users to accounts.
-func newSettings(cfg Config, accounts *accounts, h *handshakes) *settings {
-	s := &settings{cfg: cfg, loaded: time.Now().UTC(), identities: make(map[*User]*identity, len(cfg.Users)), limits: make(map[string]Limits)}
+func newSettings(cfg Config, explicit explicitFields, accounts *accounts, h *handshakes) *settings {
+	s := &settings{cfg: cfg, explicit: explicit, loaded: time.Now().UTC(), identities: make(map[*User]*identity, len(cfg.Users)), limits: make(map[string]Limits)}
 	for _, a := range cfg.Accounts {
 		if a.Limits != (Limits{}) {
 			s.limits[a.Name] = a.Limits

@@ -250,7 +250,13 @@ type Proof interface {
 type Authenticator = Proof
 
 // A Login authenticates clients that are not in Config.Users, for example by their JWT.
-// It can be called concurrently, and may take long: other clients do not wait for it.
+// It may take long, because up to 64 calls run at once. Give its queries a timeout nevertheless:
+// ctx has no deadline, and these still wait:
+//
+//   - Further logins wait while 64 calls run, and for up to half a second after refusals.
+//   - [Broker.Reload] calls the Login for each of its connected clients, one after another.
+//   - An operator of package vigil/broker/login needs CPU time, so only one call runs for every two CPUs.
+//     Password hashes and custom Proofs share that limit.
 type Login interface {
 	// Login returns the client's user. The user's Proof is not checked. If Login returns
 	// an error, the client is refused. The error is logged, but not sent to the client.

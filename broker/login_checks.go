@@ -17,8 +17,19 @@ import (
 type loginChecks struct {
 	log      *slog.Logger
 	lifetime context.Context // ends the checks in progress
-	slots    *throttle.Slots
+	slots    *throttle.Slots // for checks that need a CPU
+	calls    *throttle.Slots // for calls of a custom Login
 	warnings *throttle.Warnings
+}
+
+// maxLoginCalls is so high that a few calls that hang delay no other login. It still protects the Login's database.
+const maxLoginCalls = 64
+
+func (checks *loginChecks) slotsFor(how effort) *throttle.Slots {
+	if how == slowCall {
+		return checks.calls
+	}
+	return checks.slots
 }
 
 // warnOfRefusal logs a refused login, unless there were too many.
@@ -57,7 +68,7 @@ func (checks *loginChecks) checkInTurn(l *logins, creds *Credentials, how effort
 	var slot *throttle.Slot
 	if how != knownWrong {
 		var err error
-		if slot, err = checks.slots.Await(how == slowHash, deadline); err != nil {
+		if slot, err = checks.slotsFor(how).Await(how == slowHash, deadline); err != nil {
 			return nil, err
 		}
 	}
@@ -76,5 +87,20 @@ func (checks *loginChecks) check(l *logins, creds *Credentials, slot *throttle.S
 	}
 	u, err := l.authenticate(checks.lifetime, creds)
 	slot.End(err != nil)
+	if err != nil && l.isForLogin(creds) && isSlow(l.decoy) {
+		checks.compareDecoy(l, creds)
+	}
 	return u, err
+}
+
+// compareDecoy makes a refusal by Config.Login take as long as one for a name in Config.Users. It needs a slot like any hash.
+func (checks *loginChecks) compareDecoy(l *logins, creds *Credentials) {
+	slot, err := checks.slots.Await(false, time.Now().Add(l.timeout))
+	if err != nil {
+		return
+	}
+	if checks.lifetime.Err() == nil {
+		_ = l.proves(nil, creds)
+	}
+	slot.End(true)
 }

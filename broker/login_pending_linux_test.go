@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -215,3 +216,23 @@ var clientHello = sync.OnceValue(func() []byte {
 	server.Close()
 	return hello[:n]
 })
+
+// hangingLogin answers the user "unlucky" only when the broker stops. It is closed when that call begins.
+type hangingLogin chan struct{}
+
+func (l hangingLogin) Login(ctx context.Context, c *Credentials) (*User, error) {
+	if c.User == "unlucky" {
+		close(l)
+		<-ctx.Done()
+	}
+	return &User{Name: c.User}, ctx.Err()
+}
+
+func TestLoginsPassOneThatHangs(t *testing.T) {
+	login := make(hangingLogin)
+	b := startTest(t, Config{Login: login})
+	leaveOneSlot(b.logins.slots)
+	dialAndSend(t, b, connectAs("unlucky", ""))
+	testenv.Await(t, "the call that hangs", (chan struct{})(login))
+	expect(t, dialAndSend(t, b, connectAs("other", "")+"PING\r\n"), "PONG\r\n")
+}

@@ -20,6 +20,7 @@ type logins struct {
 	// refused.
 	noAuthUser *User
 	login      Login
+	timeout    time.Duration // Config.AuthTimeout
 	// decoy is the Proof that is checked if a client gives an unknown name. So the answer
 	// takes as long as for a wrong password, and does not show which names exist.
 	decoy Proof
@@ -41,7 +42,7 @@ func newLogins(cfg *Config) *logins {
 		return nil
 	}
 	l := &logins{
-		users: make(map[string]*User, len(cfg.Users)), login: cfg.Login, slow: cfg.Login != nil,
+		users: make(map[string]*User, len(cfg.Users)), login: cfg.Login, timeout: cfg.AuthTimeout, slow: cfg.Login != nil,
 		decoy: Password(""), checked: newCheckedPasswords(), mapUsers: cfg.TLS != nil && cfg.TLS.MapUsers,
 	}
 	_, l.nonce = cfg.Login.(Challenger)
@@ -87,7 +88,8 @@ const (
 	quick      effort = iota // so little that other clients are not delayed
 	slowHash                 // comparing a password with a hash
 	slowLast                 // like slowHash, but the client will probably fail: it must wait for the others
-	slowOther                // a Login or a custom Proof, which may wait for something else than the CPU
+	slowOther                // a custom Proof, or the JWTs of an operator
+	slowCall                 // a custom Login, which mostly waits for something else than the CPU
 	knownWrong               // none: the password was checked before, and is wrong
 )
 
@@ -101,8 +103,11 @@ func (l *logins) effort(c *Credentials) effort {
 	switch {
 	case l.byCertificate(c) && (u == nil || u.Proof == nil): // there is no Proof to check
 		return quick
-	case u == nil && l.login != nil && !l.byCertificate(c): // Config.Login checks the client
-		return slowOther
+	case l.isForLogin(c):
+		if _, checksJWTs := l.login.(operatorLogin); checksJWTs {
+			return slowOther
+		}
+		return slowCall
 	case !isSlow(l.proofOf(u)):
 		return quick
 	}
@@ -180,10 +185,12 @@ func (l *logins) find(ctx context.Context, c *Credentials) (*User, error) {
 	if err == nil && u == nil {
 		err = errNoSuchUser
 	}
-	if err != nil {
-		_ = l.proves(nil, c) // so that a refusal takes as long as for a known name
-	}
 	return u, err
+}
+
+// isForLogin reports whether Config.Login checks the client.
+func (l *logins) isForLogin(c *Credentials) bool {
+	return l.login != nil && !l.byCertificate(c) && l.claimedUser(c) == nil
 }
 
 // byCertificate reports whether the client's certificate determines its user.

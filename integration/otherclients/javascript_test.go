@@ -40,7 +40,7 @@ var modules = sync.OnceValues(func() (dir string, err error) {
 		return "", err
 	}
 	installed = dir
-	for _, name := range []string{"core.mjs", "suite.mjs", "testbroker.mjs"} {
+	for _, name := range []string{"core.mjs", "longjob.mjs", "suite.mjs", "testbroker.mjs"} {
 		text, err := os.ReadFile(filepath.Join("js", name))
 		if err != nil {
 			return "", err

@@ -19,7 +19,7 @@ type testAccount struct {
 }
 
 func newTestAccount() *testAccount {
-	return &testAccount{NewTable("test", Domain{}), stale.NewChecker(heartbeat.Within(time.Minute))}
+	return &testAccount{NewTable("test", Domain{}), stale.NewChecker(stale.Pings{Heartbeat: heartbeat.Within(time.Minute)})}
 }
 
 // testClient is a client without a socket. It is its own host, which has no features.

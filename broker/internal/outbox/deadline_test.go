@@ -169,3 +169,46 @@ func TestWriteDeadlineOnSlowNetwork(t *testing.T) {
 		}
 	})
 }
+
+// fullBuffer is a socket whose client reads nothing. Its kernel answers until a time.
+type fullBuffer struct{ slowNetwork }
+
+func (b fullBuffer) TCP() failover.TCP {
+	tcp := failover.TCP{Known: true, Unsent: 1000, WindowClosed: true}
+	if time.Now().After(b.until) {
+		tcp.Probes = 3
+	}
+	return tcp
+}
+
+func TestWriteDeadlineOfBusyClient(t *testing.T) {
+	for _, c := range []struct {
+		name                   string
+		excusesBusy, mayBeBusy bool
+		later                  int // bytes that follow after 5.5 s
+		want                   time.Duration
+	}{
+		{"its library reads during a job", true, false, 1, 10 * time.Second},
+		{"the deadline is explicit", false, true, 1, 10 * time.Second},
+		{"the deadline begins at the limit", true, true, busyBacklog, 15 * time.Second},
+		{"the deadline begins when its machine dies", true, true, busyBacklog - 100, 70 * time.Second},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			begun, ended := time.Now(), make(chan closing.Reason, 1)
+			var q Queue
+			q.Init(fullBuffer{slowNetwork{begun.Add(time.Minute)}}, Options{
+				MaxPending: 64 << 20, WriteDeadline: 10 * time.Second, ExcusesBusy: c.excusesBusy, OnClose: func(r closing.Reason) { ended <- r },
+			})
+			if c.mayBeBusy {
+				q.MarkMayBeBusy()
+			}
+			q.Send(append(mem.Get(mem.MinBuffer), "waits"...))
+			time.Sleep(5500 * time.Millisecond)
+			q.Send(mem.Get(c.later)[:c.later])
+			reason := <-ended
+			if took := time.Since(begun); reason != closing.SlowDeadline || took != c.want {
+				t.Errorf("%s: ended as %q after %v, want %v", c.name, reason, took, c.want)
+			}
+		})
+	}
+}

@@ -39,3 +39,23 @@ func TestAcksWithoutProgressAreNoSignOfLife(t *testing.T) {
 		c.closesAfter(t, HostGone, time.Second, 2*time.Second)
 	})
 }
+
+func TestUnreachableClientStaysUntilItIsDismissed(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, acksUntil(0))
+		c.isIdle.Store(true)
+		c.Attend()
+		for outage := range int64(2) {
+			c.Heard()
+			if c.IsUnreachable() {
+				t.Error("unreachable although data has arrived")
+			}
+			time.Sleep(10 * time.Second)
+			if reports := c.outages.Load(); !c.IsUnreachable() || !c.IsSuspect() || len(c.closed) > 0 || reports != outage+1 {
+				t.Fatalf("unreachable %v, suspect %v, %d closes, %d reports", c.IsUnreachable(), c.IsSuspect(), len(c.closed), reports)
+			}
+		}
+		c.Dismiss()
+		c.closesAfter(t, HostGone, 0, 0)
+	})
+}

@@ -167,13 +167,13 @@ func Freeze(t *testing.T, h *Host) {
 	}
 }
 
-// storeEnv makes the broker store streams in this directory.
-const storeEnv = "VIGIL_INTEGRATION_STORE"
+// StoreEnv makes the broker store streams in this directory.
+const StoreEnv = "VIGIL_INTEGRATION_STORE"
 
 // NewStore returns the host of a nats-server with a stream for the lab's subject.
 func NewStore(t *testing.T, mode fault.Mode) *Host {
 	t.Helper()
-	h := NewHostWith(t, mode, lab.NATSServer, storeEnv+"="+t.TempDir())
+	h := NewHostWith(t, mode, lab.NATSServer, StoreEnv+"="+t.TempDir())
 	testenv.Must(t, lab.AddStream(h.URL()))
 	return h
 }

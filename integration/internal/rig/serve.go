@@ -17,13 +17,17 @@ import (
 // brokerEnv makes this binary run the broker with this name.
 const brokerEnv = "VIGIL_INTEGRATION_BROKER"
 
+// PingEnv sets the broker's ping_interval, such as "1s". The broker closes a client after two unanswered PINGs.
+const PingEnv = "VIGIL_INTEGRATION_PING"
+
 // FeedEnv makes the broker's process also publish numbers to this subject. So no network fault affects the publisher.
 // With ":1000" at the end, the messages have 1000 bytes.
 const FeedEnv = "VIGIL_INTEGRATION_FEED"
 
 // serve runs the process that BrokerCommand starts.
 func serve(name string) int {
-	o := lab.ServeOptions{Store: os.Getenv(storeEnv)}
+	o := lab.ServeOptions{Store: os.Getenv(StoreEnv)}
+	o.PingInterval, _ = time.ParseDuration(os.Getenv(PingEnv)) // 0 is the default
 	files, secure := strings.CutPrefix(name, SecureBroker+"\n")
 	var trust *tls.Config // for the clients in this process; nil for plain text
 	err := error(nil)

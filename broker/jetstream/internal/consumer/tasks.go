@@ -27,13 +27,13 @@ func (c *State) ackUpTo(seq uint64) {
 }
 
 // TakeBack gives the pin and the unacked messages of clients with stale connections to other clients, without waiting for
-// ack_wait. It returns true if the caller must wake the consumer.
-func (c *State) TakeBack(isStale func(client uint64) bool) (wake bool) {
-	wasPinned := isStale(c.pull.pin.client)
+// ack_wait. It calls checkHolder only for clients that hold such work. It returns true if the caller must wake the consumer.
+func (c *State) TakeBack(checkHolder func(client uint64) (isDead bool)) (wake bool) {
+	wasPinned := checkHolder(c.pull.pin.client)
 	if wasPinned {
 		c.endPin(c.pull.pin.group, unpinTimeout)
 	}
-	c.redeliverIf(func(d *delivery) bool { return d.delayedUntil == 0 && isStale(d.client) })
+	c.redeliverIf(func(d *delivery) bool { return d.delayedUntil == 0 && checkHolder(d.client) })
 	return wasPinned
 }
 
