@@ -250,8 +250,9 @@ type Proof interface {
 type Authenticator = Proof
 
 // A Login authenticates clients that are not in Config.Users, for example by their JWT.
-// It may take long, because up to 64 calls run at once. Give its queries a timeout nevertheless:
-// ctx has no deadline, and these still wait:
+// Up to 64 calls run at once, so a slow one delays only its own client, which has Config.AuthTimeout.
+// A Login that compares hashes, or calls an operator, must limit its own use of the CPUs.
+// Give its queries a timeout, because ctx has no deadline, and these still wait:
 //
 //   - Further logins wait while 64 calls run, and for up to half a second after refusals.
 //   - [Broker.Reload] calls the Login for each of its connected clients, one after another.

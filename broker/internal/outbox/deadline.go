@@ -18,7 +18,7 @@ const (
 var epoch = time.Now()
 
 // MarkMayBeBusy records that the client reads nothing while its program works. With Options.ExcusesBusy, it then has no
-// deadline while its kernel answers, and less than busyBacklog is queued.
+// deadline while less than busyBacklog is queued. That needs data about TCP, with which the heartbeat finds a dead machine.
 func (q *Queue) MarkMayBeBusy() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -74,7 +74,7 @@ func (q *Queue) checkDeadline() {
 	if acked := now.Add(-tcp.SinceAck); tcp.IsSending(q.deadline) && acked.After(q.lastProgress) {
 		q.lastProgress = acked
 	}
-	if q.mayBeBusy && q.phase == open && q.pending < busyBacklog && tcp.Acknowledges(q.deadline) {
+	if q.mayBeBusy && q.phase == open && q.pending < busyBacklog && tcp.Known {
 		q.excusedAt = now.Sub(epoch) // not lastProgress: publishers would wait for this client
 	}
 	left := q.deadline - now.Sub(q.lastProgress)

@@ -170,16 +170,10 @@ func TestWriteDeadlineOnSlowNetwork(t *testing.T) {
 	})
 }
 
-// fullBuffer is a socket whose client reads nothing. Its kernel answers until a time.
+// fullBuffer is a socket whose client reads nothing. There is data about its TCP until a time.
 type fullBuffer struct{ slowNetwork }
 
-func (b fullBuffer) TCP() failover.TCP {
-	tcp := failover.TCP{Known: true, Unsent: 1000, WindowClosed: true}
-	if time.Now().After(b.until) {
-		tcp.Probes = 3
-	}
-	return tcp
-}
+func (b fullBuffer) TCP() failover.TCP { return failover.TCP{Known: !time.Now().After(b.until)} }
 
 func TestWriteDeadlineOfBusyClient(t *testing.T) {
 	for _, c := range []struct {
@@ -191,7 +185,7 @@ func TestWriteDeadlineOfBusyClient(t *testing.T) {
 		{"its library reads during a job", true, false, 1, 10 * time.Second},
 		{"the deadline is explicit", false, true, 1, 10 * time.Second},
 		{"the deadline begins at the limit", true, true, busyBacklog, 15 * time.Second},
-		{"the deadline begins when its machine dies", true, true, busyBacklog - 100, 70 * time.Second},
+		{"below it, only without data about TCP", true, true, busyBacklog - 100, 70 * time.Second},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			begun, ended := time.Now(), make(chan closing.Reason, 1)

@@ -60,8 +60,9 @@ type verdict struct {
 // its next write, such as an ack, would be lost without an error.
 func (s silence) judge() verdict {
 	lately := s.unansweredFor / 2
-	// A packet that was lost just now proves nothing.
-	kernelAnswers := s.tcp.Acknowledges(lately) || s.tcp.Known && s.tcp.SinceAck < lately
+	// One acknowledged PING is enough: the next one may have been lost in a short outage.
+	hasAckedAPing := s.tcp.Known && s.tcp.SinceAck < s.unansweredFor+maxDelay
+	kernelAnswers := hasAckedAPing || s.tcp.Acknowledges(lately)
 	// A client without subscriptions need not read: it misses nothing.
 	mustRead := s.IsSubscriber && (s.pings.AreExplicit || AnswersWhileBusy(s.Lang))
 	mustAnswer := mustRead || s.awaitsFirstOp || s.pings.Heartbeat != DefaultHeartbeat

@@ -16,7 +16,7 @@ func TestJudge(t *testing.T) {
 
 		acks     = failover.TCP{Known: true, SinceAck: 10 * time.Second}
 		dead     = failover.TCP{Known: true, Unacked: 2, Backoff: 6, SinceAck: 30 * time.Second}
-		shortCut = failover.TCP{Known: true, Unacked: 2, Backoff: 3, SinceAck: 3 * time.Second}
+		shortCut = failover.TCP{Known: true, Unacked: 2, Backoff: 5, SinceAck: 20 * time.Second}
 		full     = failover.TCP{Known: true, Unsent: 1000, WindowClosed: true, SinceAck: 25 * time.Second}
 		slow     = failover.TCP{Known: true, Unsent: 1000, Unacked: 1}
 
@@ -39,7 +39,7 @@ func TestJudge(t *testing.T) {
 		{"after 6 minutes", func(s *silence) { s.isFirst, s.length = false, 6*time.Minute }, stale},
 
 		{"a dead machine", func(s *silence) { s.tcp = dead }, stale},
-		{"a short outage", func(s *silence) { s.tcp = shortCut }, report},
+		{"an outage since the second PING", func(s *silence) { s.tcp = shortCut }, report},
 		{"a full buffer", func(s *silence) { s.tcp = full }, report},
 		{"no data about TCP", func(s *silence) { s.tcp = failover.TCP{} }, stale},
 		{"Go on a slow network", func(s *silence) { s.Lang, s.tcp = "go", slow }, report},

@@ -37,11 +37,11 @@ func limitFlags(cfg *broker.Config) *pflag.FlagSet {
 	add("max_pending", sizes.limit(&cfg.MaxPending, std.MaxPending, 1, nil),
 		"maximum bytes queued for one client; the broker closes it above that. At least max_payload")
 	add("write_deadline", durations.limit(&cfg.WriteDeadline, std.WriteDeadline, 1, nil),
-		"close a client if nothing could be written to it for this long while data is queued. Unless you set it, a client that is not in Go, Java or C has no deadline below 4 MiB (on Linux)")
+		"close a client if nothing could be written to it for this long while data is queued. Unless you set it, a client that names a language other than Go, Java or C has no deadline below 4 MiB (on Linux)")
 	add("ping_interval", durations.limit(&cfg.PingInterval, std.PingInterval, minPing, nil),
 		"send a PING to a client after this long without data from it, and repeat it at this interval")
 	add("ping_max", numbers.limit(&cfg.PingMax, std.PingMax, 1, nil).upTo(maxPings),
-		"close a client if this many PINGs are unanswered when the next one is due. Unless you set this or ping_interval, a subscriber that is not in Go, Java or C is only logged then, and has 6 minutes while its machine answers (on Linux)")
+		"close a client if this many PINGs are unanswered when the next one is due. Unless you set this or ping_interval, a subscriber that names a language other than Go, Java or C is only logged then, and has 6 minutes while its machine answers (on Linux)")
 	add("memory_budget", sizes.limit(&cfg.MemoryBudget, 0, 1, &minusOne),
 		"maximum memory for all clients together; above it, the broker closes the clients that use most. 0 is no limit; by default a quarter of the machine's or container's memory, and 1 GiB on macOS and Windows")
 	add("handshake_timeout", durations.limit(&cfg.HandshakeTimeout, std.HandshakeTimeout, 1, &minusOneTime),
