@@ -10,6 +10,7 @@
 //	msgtracker*, trackedmsg      keep each message until it has a result, and decide without I/O
 //	streamfinder, streamlookup   query the JetStream API for the streams of a subject
 //	knownstreams, askedsubjects  remember the answers
+//	movedstreams                 follows a stream that vigil move takes to a cluster
 //	unchecked                    follows the messages that only a PONG has confirmed
 //	streamoutage                 records the latest message that could not reach its stream
 

@@ -11,7 +11,7 @@ import (
 	"vigil/internal/subject"
 )
 
-// This file has the parts of requests that concern only the sealed copy of a stream that vigil move leaves.
+// This file has the parts of requests that concern only a stream that vigil move has closed or sealed.
 
 // hasMessagesFor reports whether the named consumer exists, and has pending or unacked messages.
 func (s *stream) hasMessagesFor(name string) bool {
@@ -38,22 +38,29 @@ func (s *stream) removeDirectConsumers() {
 	}})
 }
 
-// movedStreamsOverlapping returns the moved streams that stored messages with a subject, sorted by name. A client that
-// finds its stream by subject then gets errMoved from its next request.
-func (e *engine) movedStreamsOverlapping(pattern string) []*stream {
-	moved := make(map[string]*stream)
+// withMovedStreams returns the streams that have a subject, and those that have given it up in a move, sorted by name.
+// During the switch, a publisher then waits for an ack. A sealed copy counts only if no stream has the subject: a
+// client that finds it gets errMoved from its next request.
+func (e *engine) withMovedStreams(holders []*stream, pattern string) []*stream {
+	if len(holders) > 0 && !subject.HasWildcard(pattern) {
+		return holders
+	}
+	all := make(map[string]*stream)
+	for _, s := range holders {
+		all[s.config.Name] = s
+	}
 	e.meter.Add(len(e.streams) / visitsPerWork)
 	for name, s := range e.streams {
-		if !s.isMoved() || s.isUnreadable() {
+		text := s.config.Metadata[jsapi.MoveConfigKey]
+		if text == "" || s.isUnreadable() || s.isMoved() && len(holders) > 0 {
 			continue
 		}
 		var before struct{ Subjects []string }
-		text := s.config.Metadata[jsapi.MoveConfigKey]
 		e.meter.Add(len(text) / jsonBytesPerWork)
 		err := json.Unmarshal([]byte(text), &before)
 		if err == nil && slices.ContainsFunc(before.Subjects, func(stored string) bool { return subject.Overlap(stored, pattern) }) {
-			moved[name] = s
+			all[name] = s
 		}
 	}
-	return sorted(moved)
+	return sorted(all)
 }

@@ -240,9 +240,7 @@ func (e *engine) listStreams(r *api.Request) (list []*stream, offset int, err *a
 		list = sorted(e.streams)
 	} else {
 		list = slices.DeleteFunc(e.streamsOverlapping(request.Subject), (*stream).isUnreadable)
-		if len(list) == 0 {
-			list = e.movedStreamsOverlapping(request.Subject)
-		}
+		list = e.withMovedStreams(list, request.Subject)
 	}
 	e.meter.Add(2 * len(list)) // for sorting
 	return list, request.Offset, nil

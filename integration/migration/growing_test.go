@@ -29,7 +29,10 @@ type growth struct {
 	broker, cluster jetstream.JetStream
 }
 
-func newGrowth(t *testing.T) *growth {
+const userWithoutPurge = `{ user: careful, password: secret, permissions { publish { deny: "$JS.API.STREAM.PURGE.>" } } }`
+
+// newGrowth starts a growth with a delay between the servers of its cluster.
+func newGrowth(t *testing.T, delay time.Duration) *growth {
 	t.Helper()
 	user, err := nkeys.CreateUser()
 	testenv.Must(t, err)
@@ -40,7 +43,7 @@ func newGrowth(t *testing.T) *growth {
 	ca := pki.New(t)
 	certFile, keyFile := ca.Write(ca.Issue("127.0.0.1"))
 	g := &growth{caFile: ca.WriteCA(), seed: string(seed)}
-	g.hubs = newHubs(t, rig.OnLoopback, hubConfig{jetStream: true, users: "{ nkey: " + key + " }",
+	g.hubs = newHubs(t, rig.OnLoopback, hubConfig{jetStream: true, delay: delay, users: "{ nkey: " + key + " }, " + userWithoutPurge,
 		tls: fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 60 }", certFile, keyFile)})
 	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(g.hubs.leafURLs("tls://app:secret@"), g.trust()))
 	g.broker, err = jetstream.New(connectTo(t, g.leaf.url), jetstream.WithDefaultTimeout(testenv.Patience))
@@ -79,7 +82,7 @@ func streamsIn(t *testing.T, domain string) string {
 // The subtests share the cluster, because its start costs more than most of them.
 func TestGrowing(t *testing.T) {
 	t.Parallel()
-	g := newGrowth(t)
+	g := newGrowth(t, 0)
 	t.Run("TLS and password", func(t *testing.T) { newBothWays(t, g.broker.Conn(), g.cluster.Conn()).await(t) })
 	t.Run("TLS and nkey", func(t *testing.T) {
 		leaf := newLeaf(t, "nkey", remote(g.hubs.leafURLs("tls://"), g.trust(), "nkey: "+g.seed))
@@ -100,6 +103,8 @@ func TestGrowing(t *testing.T) {
 	t.Run("move buckets", g.testMoveBuckets)
 	t.Run("move special streams", g.testMoveSpecialStreams)
 	t.Run("move warns of a copy", g.testMoveWarnsOfCopy)
+	t.Run("publishers in the switch", g.testPublishersInSwitch)
+	t.Run("a subject is dropped after the move", g.testDroppedSubject)
 	t.Run("move refused", g.testMoveRefused)
 }
 

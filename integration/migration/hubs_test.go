@@ -37,7 +37,8 @@ type hubConfig struct {
 	users     string // of the account APP, in addition to app with the password secret
 	tls       string // for clients and leaf nodes
 	jetStream bool
-	operator  string // the keys for accounts from JWTs, in place of the account APP
+	delay     time.Duration // between the members
+	operator  string        // the keys for accounts from JWTs, in place of the account APP
 }
 
 // newHubs starts a cluster. mode is OnLoopback, or fault.PacketsDropped for a host for each member.
@@ -58,7 +59,7 @@ func newHubs(t *testing.T, mode fault.Mode, config hubConfig) hubCluster {
 		}
 		return text
 	}
-	cluster.Start(t, cluster.Config{OnLoopback: mode == rig.OnLoopback, NoLocal: true, NoPool: true, Settings: settings})
+	cluster.Start(t, cluster.Config{OnLoopback: mode == rig.OnLoopback, NoLocal: true, NoPool: true, RouteDelay: config.delay, Settings: settings})
 	return c
 }
 

@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/cable"
 	"vigil/internal/testsupport/testenv/natsclient"
 	"vigil/internal/testsupport/testenv/pki"
 )
@@ -59,6 +61,8 @@ type Config struct {
 
 	// RouteSettings is added to the block "cluster" of each configuration.
 	RouteSettings string
+	// RouteDelay delays the data between the servers in each direction. It needs OnLoopback.
+	RouteDelay time.Duration
 	// NoPool gives each pair of servers a single route.
 	NoPool bool
 	// Unlisted is the number of servers, from the first one on, that no list of routes names. JetStream expects as many
@@ -78,12 +82,13 @@ type Server struct {
 	// restart, and buffers nothing meanwhile. It needs no TLS.
 	Local *nats.Conn
 
-	t          testing.TB
-	cfg        Config
-	dir        string
-	ip         string
-	clientPort int
-	routePort  int
+	t            testing.TB
+	cfg          Config
+	dir          string
+	ip           string
+	clientPort   int
+	routePort    int
+	delayedRoute string // the address that the other servers dial with a RouteDelay, or ""
 }
 
 // Start starts a cluster, which ends with the test.
@@ -128,6 +133,11 @@ func newServer(t testing.TB, cfg Config) *Server {
 		s.ip = "127.0.0.1"
 		s.clientPort = testenv.Port(t)
 		s.routePort = testenv.Port(t)
+		if cfg.RouteDelay > 0 {
+			delayed := cable.To(t, s.addrAt(s.routePort))
+			delayed.Delay.Store(int64(cfg.RouteDelay))
+			s.delayedRoute = delayed.Addr().String()
+		}
 		return s
 	}
 	s.Site, err = fault.NewSite(fault.PacketsDropped)
@@ -157,9 +167,12 @@ func (s *Server) settings(i int) string {
 func (s *Server) clusterBlock(listed []*Server) string {
 	var routes []string
 	for _, peer := range listed {
-		routes = append(routes, strconv.Quote("nats://"+peer.addrAt(peer.routePort)))
+		routes = append(routes, strconv.Quote("nats://"+cmp.Or(peer.delayedRoute, peer.addrAt(peer.routePort))))
 	}
 	settings := s.cfg.RouteSettings
+	if s.delayedRoute != "" {
+		settings += "\nadvertise: " + strconv.Quote(s.delayedRoute)
+	}
 	if s.cfg.NoPool {
 		settings += "\npool_size: -1"
 	}

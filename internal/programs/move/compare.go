@@ -13,6 +13,9 @@ import (
 // ErrCounts is the error of Compare if the mirror has the last message, but another number of messages.
 var ErrCounts = errors.New("the numbers of messages differ")
 
+// errAhead is an ErrCounts after which the mirror must not simply be deleted. The broker's files may be from a backup.
+var errAhead = fmt.Errorf("%w, and only the mirror has the newest", ErrCounts)
+
 // Compare returns nil if the mirror has all messages of a closed origin. newest is the sequence of the origin's last
 // message that is not deleted, or 0. A mirror cannot get the sequences of deleted messages after it.
 func Compare(origin *Stream, newest uint64, mirror jsapi.StreamState) error {
@@ -23,7 +26,7 @@ func Compare(origin *Stream, newest uint64, mirror jsapi.StreamState) error {
 	case mirror.LastSeq < newest:
 		return fmt.Errorf("the mirror is at sequence %d of %d", mirror.LastSeq, newest)
 	case mirror.LastSeq > o.LastSeq:
-		return fmt.Errorf("%w: the broker's last sequence is %d, the cluster's %d", ErrCounts, o.LastSeq, mirror.LastSeq)
+		return fmt.Errorf("%w: the broker's last sequence is %d, the cluster's %d", errAhead, o.LastSeq, mirror.LastSeq)
 	case o.Messages == mirror.Messages:
 		return nil
 	case origin.Config.MaxAge > 0 && (expiredSince(o, mirror) || expiredSince(mirror, o)):

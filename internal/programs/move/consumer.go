@@ -72,7 +72,7 @@ func (c *Consumer) forCluster(next uint64) fields {
 
 // forReservation is like forCluster, for the time in which the broker's consumer still delivers.
 func (c *Consumer) forReservation() fields {
-	f := c.forCluster(c.Delivered.Stream + 1)
+	f := c.forCluster(c.Next(c.Delivered.Stream))
 	if c.Config.Heartbeat > 0 { // a paused consumer sends heartbeats, and its clients would see wrong sequences
 		f["deliver_subject"] = "_VIGIL.reserved." + c.Name
 	}

@@ -37,7 +37,9 @@ func TestMovePhases(t *testing.T) {
 	streams := map[string]*Stream{
 		"open": parseStream(t, ""), "closed": parseStream(t, closedOrigin), "sealed": parseStream(t, closedOrigin+`,"sealed":true`),
 		"mirror": parseStream(t, ownTarget+`,"mirror":{}`), "switched": parseStream(t, ownTarget),
-		"foreign": parseStream(t, `"mirror":{},"metadata":{"vigil.move.origin":"2025-01-01T00:00:00Z"}`),
+		"bound":           parseStream(t, `"metadata":{"vigil.move.config":"{}","vigil.move.target":"2026-01-02T03:04:05Z"}`),
+		"bound elsewhere": parseStream(t, `"sealed":true,"metadata":{"vigil.move.config":"{}","vigil.move.target":"2025-01-01T00:00:00Z"}`),
+		"foreign":         parseStream(t, `"mirror":{},"metadata":{"vigil.move.origin":"2025-01-01T00:00:00Z"}`),
 	}
 	for _, tc := range []struct {
 		origin, target string
@@ -51,6 +53,10 @@ func TestMovePhases(t *testing.T) {
 		{"sealed", "switched", Done, ""},
 		{"sealed", "foreign", 0, "check --to"},
 		{"none", "switched", Done, ""},
+		{"bound", "open", Switched, ""},
+		{"bound elsewhere", "open", 0, "check --to"},
+		{"closed", "open", 0, "check --to"},
+		{"none", "open", Done, ""},
 		{"none", "mirror", 0, "no such stream"},
 		{"none", "none", 0, "no such stream"},
 		{"open", "foreign", 0, "another stream"},
@@ -164,6 +170,63 @@ func TestCopiesOf(t *testing.T) {
 	for prefix, want := range map[string]string{"": "LOCAL", domainAPI("edge"): "MIRROR ALL"} {
 		if got := strings.Join(copiesOf("S", prefix, streams), " "); got != want {
 			t.Errorf("through %q: %q, want %q", prefix, got, want)
+		}
+	}
+}
+
+func TestStreamWithoutMarkContinues(t *testing.T) {
+	sealedAt := time.Now()
+	origin := parseStream(t, closedOrigin+`,"sealed":true`)
+	origin.State = jsapi.StreamState{Messages: 10, FirstSeq: 1, LastSeq: 10, LastTime: sealedAt}
+	for _, tc := range []struct {
+		name        string
+		first, last uint64
+		firstAt     time.Duration
+		want        bool
+	}{
+		{"the moved messages", 1, 12, -time.Hour, true},
+		{"only later sequences", 11, 12, time.Hour, true},
+		{"too few messages", 1, 9, -time.Hour, false},
+		{"new messages with the same sequences", 1, 12, time.Hour, false},
+	} {
+		target := parseStream(t, "")
+		target.State = jsapi.StreamState{Messages: tc.last - tc.first + 1, FirstSeq: tc.first, LastSeq: tc.last, FirstTime: sealedAt.Add(tc.firstAt)}
+		if got := target.continues(origin); got != tc.want {
+			t.Errorf("%s: got %v", tc.name, got)
+		}
+	}
+}
+
+func TestSpaceInAccount(t *testing.T) {
+	for _, tc := range []struct {
+		account, storage string
+		copied           uint64
+		want             int // streams of 100 bytes that fit with three replicas, up to 5
+	}{
+		{`"limits":{"max_storage":-1}`, "file", 0, 5},
+		{`"limits":{"max_storage":1000}`, "file", 0, 3},
+		{`"limits":{"max_storage":1000},"storage":750`, "file", 0, 0},
+		{`"limits":{"max_storage":1000},"storage":750`, "file", 50, 1},
+		{`"limits":{"max_storage":1000,"max_memory":400}`, "memory", 0, 1},
+		{`"tiers":{"R3":{"limits":{"max_storage":250}}}`, "file", 0, 2},
+	} {
+		var account Account
+		if err := json.Unmarshal([]byte("{"+tc.account+"}"), &account); err != nil {
+			t.Fatal(err)
+		}
+		origin, mirror := parseStream(t, `"storage":"`+tc.storage+`"`), parseStream(t, `"num_replicas":3`)
+		origin.State.Bytes, mirror.State.Bytes = 100, tc.copied
+		if tc.copied == 0 {
+			mirror = nil
+		}
+		fit := 0
+		for range 5 {
+			if err := account.takeSpace(origin, mirror, 3); err == nil {
+				fit++
+			}
+		}
+		if fit != tc.want {
+			t.Errorf("%+v: %d streams fit", tc, fit)
 		}
 	}
 }

@@ -14,14 +14,11 @@ import (
 
 // reserveConsumers creates or updates the reservations. If the cluster refuses one, it deletes all of them.
 func (m *mover) reserveConsumers(ctx context.Context) error {
-	all, err := m.broker.list(ctx, "CONSUMER.LIST."+m.name)
+	consumers, err := m.pruneReservations(ctx) // the others would count for the limits
 	if err != nil {
 		return err
 	}
-	if err := m.deleteReservations(ctx, all.Consumers); err != nil { // they would count for the limits
-		return err
-	}
-	for _, c := range all.Consumers {
+	for _, c := range consumers {
 		if !c.movable() || m.reserved[c.Name] == string(c.Whole) {
 			continue
 		}
@@ -65,20 +62,58 @@ func (m *mover) putConsumer(ctx context.Context, name string, config fields) (is
 	if exists && (err != nil || !target.pausedByMove()) {
 		return false, err
 	}
-	create := func() error {
-		return m.cluster.call(ctx, m.consumerSubject("CREATE", name), fields{"stream_name": m.name, "config": config}, &target)
+	isReserved, err = m.createConsumer(ctx, name, config)
+	if !exists || !isRefusal(err) {
+		return isReserved, err
 	}
-	err = create()
-	if exists && isRefusal(err) { // an update cannot change the start, for example
-		if err := m.deleteConsumer(ctx, m.cluster, name); err != nil {
+	// An update cannot change the start, for example. So the reservation must be replaced.
+	if m.phase == Done { // an earlier run may have started it
+		isReserved, err = m.createConsumer(ctx, name, target.allConfig)
+		if !isReserved {
 			return false, err
 		}
-		err = create()
 	}
-	return target.pausedByMove(), err
+	if err := m.deleteConsumer(ctx, m.cluster, name); err != nil {
+		return false, err
+	}
+	return m.createConsumer(ctx, name, config)
 }
 
-// deleteReservations deletes all reservations except those for the broker's consumers in keep.
+// createConsumer creates or updates a consumer in the cluster. An update keeps its pause as it is, and follows all earlier
+// requests. So unlike an answer to CONSUMER.INFO, isReserved is up to date.
+func (m *mover) createConsumer(ctx context.Context, name string, config fields) (isReserved bool, _ error) {
+	var created Consumer
+	err := m.cluster.call(ctx, m.consumerSubject("CREATE", name), fields{"stream_name": m.name, "config": config}, &created)
+	return err == nil && created.pausedByMove(), err
+}
+
+// nameReservations warns of the reservations that are left after the seal, except those of the moved consumers. It
+// deletes none: it may be a consumer that has just started, and whose only copy is in the cluster.
+func (m *mover) nameReservations(ctx context.Context, moved []string) error {
+	all, err := m.cluster.list(ctx, "CONSUMER.LIST."+m.name)
+	if err != nil {
+		return err
+	}
+	for _, r := range all.Consumers {
+		if r.pausedByMove() && !slices.Contains(moved, r.Name) {
+			m.printf("warning: the cluster shows the consumer %s as paused by a move, and the broker does not have its position; "+
+				"if you need it, run 'nats consumer resume' in the cluster: it may repeat messages", r.Name)
+		}
+	}
+	return nil
+}
+
+// pruneReservations deletes the reservations whose consumers the broker no longer has. It returns the broker's consumers.
+func (m *mover) pruneReservations(ctx context.Context) ([]Consumer, error) {
+	all, err := m.broker.list(ctx, "CONSUMER.LIST."+m.name)
+	if err != nil {
+		return nil, err
+	}
+	return all.Consumers, m.deleteReservations(ctx, all.Consumers)
+}
+
+// deleteReservations deletes all reservations except those for the broker's consumers in keep. The origin must not be
+// sealed. That proves that no reservation has started, even if the cluster's list is out of date.
 func (m *mover) deleteReservations(ctx context.Context, keep []Consumer) error {
 	all, err := m.cluster.list(ctx, "CONSUMER.LIST."+m.name)
 	if err != nil {

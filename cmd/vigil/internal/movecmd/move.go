@@ -12,6 +12,7 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/programs/cli"
 	"vigil/internal/programs/move"
+	"vigil/publisher"
 )
 
 // moveFlags are the flags of vigil move.
@@ -38,6 +39,7 @@ afterwards. The broker keeps a sealed copy of the stream. Programs that try to r
 it get an error that names the cluster.
 
 The stream of a key-value bucket is KV_BUCKET, that of an object store OBJ_BUCKET.
+For a stream that was emptied, the cluster's login needs the permission to purge it.
 
 If standard error is a terminal, it shows the progress of the copy in percent.
 
@@ -50,7 +52,12 @@ jetstream_domain or jetstream_api_prefix is refused.`,
   vigil move --to tls://cluster.example --to-creds cluster.creds --replicas 5 ORDERS
   vigil move --context old --to-context new ORDERS`,
 		RunE: func(cmd *cobra.Command, streams []string) error {
-			return connect.ExplainPermission(f.run(cmd, streams))
+			err := f.run(cmd, streams)
+			// connect.ExplainPermission would drop which side has refused, and how far the move has come.
+			if refused, ok := errors.AsType[*publisher.PermissionError](err); ok {
+				return fmt.Errorf("%w; this user has no permission for %q: log in as another user, or change its permissions on the server", err, refused.Subject)
+			}
+			return err
 		},
 	}
 	f.Register(cmd)
