@@ -21,10 +21,10 @@ func (l streamLookup) subjectsInMove(ctx context.Context, id streamID, config *j
 	if err := json.Unmarshal([]byte(config.Metadata[jsapi.MoveConfigKey]), &before); err != nil {
 		return config.Subjects
 	}
+	sealedFor := l.p.streams.moved.add(id, config.Sealed, time.Now())
 	if !config.Sealed {
 		return append(before.Subjects, config.Subjects...) // a user who undoes the move may leave the metadata
 	}
-	knownFor := l.p.streams.moved.add(id, time.Now())
 	successor := streamID{jsapi.Domain(config.Metadata[jsapi.MoveDomainKey]), id.name}
 	after, err := l.config(ctx, successor)
 	cannotAsk := err == jsapi.ErrAway || isForbidden(err)
@@ -32,31 +32,36 @@ func (l streamLookup) subjectsInMove(ctx context.Context, id streamID, config *j
 	case err == nil && after.Mirror == nil: // a server that lags still shows the mirror
 		l.p.streams.setListed(successor, after.Subjects)
 		return nil
-	case cannotAsk && knownFor >= movedWait:
+	case cannotAsk && sealedFor >= movedWait:
 		return nil
 	}
 	return before.Subjects
 }
 
-// movedStreams has the streams of which a move has left only a sealed copy. The zero value is ready to use.
+// movedStreams has the streams that have given up their subjects in a move. The zero value is ready to use.
 type movedStreams struct {
-	mu     sync.Mutex
-	seenAt map[streamID]time.Time // guarded by mu
+	mu       sync.Mutex
+	sealedAt map[streamID]time.Time // guarded by mu; when the seal was first seen, or zero
 }
 
-// add records a stream, and returns the time since the first call for it.
-func (m *movedStreams) add(id streamID, now time.Time) (knownFor time.Duration) {
+// add records a stream, and returns for how long it has been seen sealed.
+func (m *movedStreams) add(id streamID, isSealed bool, now time.Time) (sealedFor time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.seenAt == nil {
-		m.seenAt = make(map[streamID]time.Time)
+	if m.sealedAt == nil {
+		m.sealedAt = make(map[streamID]time.Time)
 	}
-	m.seenAt[id] = cmp.Or(m.seenAt[id], now)
-	return now.Sub(m.seenAt[id])
+	if !isSealed {
+		m.sealedAt[id] = time.Time{}
+		return 0
+	}
+	m.sealedAt[id] = cmp.Or(m.sealedAt[id], now)
+	return now.Sub(m.sealedAt[id])
 }
 
 func (m *movedStreams) has(id streamID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.seenAt[id].IsZero()
+	_, found := m.sealedAt[id]
+	return found
 }

@@ -39,11 +39,14 @@ func (s *stream) removeDirectConsumers() {
 }
 
 // withMovedStreams returns the streams that have a subject, and those that have given it up in a move, sorted by name.
-// During the switch, a publisher then waits for an ack. A sealed copy counts only if no stream has the subject: a
-// client that finds it gets errMoved from its next request.
+// During the switch, a publisher then waits for an ack. A reader that finds the sealed copy
+// gets errMoved from its next request.
 func (e *engine) withMovedStreams(holders []*stream, pattern string) []*stream {
 	if len(holders) > 0 && !subject.HasWildcard(pattern) {
 		return holders
+	}
+	isLeftOver := func(givenUp string) bool {
+		return subject.Overlap(givenUp, pattern) && !slices.ContainsFunc(holders, func(s *stream) bool { return s.config.Overlaps(givenUp) })
 	}
 	all := make(map[string]*stream)
 	for _, s := range holders {
@@ -52,13 +55,13 @@ func (e *engine) withMovedStreams(holders []*stream, pattern string) []*stream {
 	e.meter.Add(len(e.streams) / visitsPerWork)
 	for name, s := range e.streams {
 		text := s.config.Metadata[jsapi.MoveConfigKey]
-		if text == "" || s.isUnreadable() || s.isMoved() && len(holders) > 0 {
+		if text == "" || s.isUnreadable() {
 			continue
 		}
 		var before struct{ Subjects []string }
 		e.meter.Add(len(text) / jsonBytesPerWork)
 		err := json.Unmarshal([]byte(text), &before)
-		if err == nil && slices.ContainsFunc(before.Subjects, func(stored string) bool { return subject.Overlap(stored, pattern) }) {
+		if err == nil && slices.ContainsFunc(before.Subjects, isLeftOver) {
 			all[name] = s
 		}
 	}

@@ -35,6 +35,8 @@ func TestMoveWithDelay(t *testing.T) {
 	t.Run("no permission to purge in a resumed switch", g.testNoPurgeResumed)
 	t.Run("an old mirror denies purges", g.testOldMirror)
 	t.Run("an old move without its mark", g.testOldMove)
+	t.Run("an old switch of an empty stream", g.testOldEmptySwitch)
+	t.Run("the cluster has lost the messages", g.testLostInCluster)
 	t.Run("the broker's copy is deleted", g.testCopyDeleted)
 	t.Run("an outdated list of consumers", g.testOutdatedList)
 	t.Run("an outdated mirror", g.testOutdatedMirror)
@@ -219,6 +221,32 @@ func (g *growth) testOldMove(t *testing.T) {
 		_, err := g.cluster.CreateStream(t.Context(), switched)
 		testenv.Must(t, err)
 	}
+}
+
+func (g *growth) testOldEmptySwitch(t *testing.T) {
+	origin := g.addEmptied(t, jetstream.StreamConfig{Name: "UNSURE"})
+	switched := g.beginOldMove(t, origin)
+	g.closeAsOldMove(t, origin)
+	updateStream(t, g.cluster, switched)
+	rig.CheckOneLine(t, g.startMove(t, "UNSURE"), 1, "nats stream purge UNSURE --seq 11")
+
+	moved, err := g.cluster.Stream(t.Context(), "UNSURE")
+	testenv.Must(t, err)
+	testenv.Must(t, moved.Purge(t.Context(), jetstream.WithPurgeSequence(11)))
+	_, err = g.cluster.Publish(t.Context(), "UNSURE.new", nil)
+	testenv.Must(t, err)
+	g.move(t, "UNSURE")
+	g.awaitReplicas(t, "UNSURE", 11)
+}
+
+// A stream in memory is empty after a restart of the whole cluster.
+func (g *growth) testLostInCluster(t *testing.T) {
+	origin := g.addStream(t, jetstream.StreamConfig{Name: "FORGOTTEN"}, 3)
+	g.closeAsOldMove(t, origin)
+	mark := map[string]string{"vigil.move.origin": origin.CachedInfo().Created.UTC().Format(time.RFC3339Nano)}
+	_, err := g.cluster.CreateStream(t.Context(), jetstream.StreamConfig{Name: "FORGOTTEN", Metadata: mark})
+	testenv.Must(t, err)
+	rig.CheckOneLine(t, g.startMove(t, "FORGOTTEN"), 1, "keep the broker's copy")
 }
 
 func (g *growth) testCopyDeleted(t *testing.T) {

@@ -103,3 +103,23 @@ func (m *mover) checkSwitch(ctx context.Context) error {
 	}
 	return m.checkSpace(ctx)
 }
+
+// checkSwitched returns an error if the cluster has lost sequences since an earlier run has switched the stream.
+func (m *mover) checkSwitched(ctx context.Context) (err error) {
+	newest := m.origin.newest()
+	if !m.origin.Config.Sealed {
+		if newest, err = m.broker.newest(ctx, m.name); err != nil {
+			return err
+		}
+	}
+	if last := m.target.State.LastSeq; last < newest {
+		return fmt.Errorf("the cluster's stream ends at sequence %d, but the broker's at %d; keep the broker's copy, check the cluster's /healthz, and run the command again. "+
+			"If the cluster has lost these messages, save them with 'nats stream backup' in the broker", last, newest)
+	}
+	err = checkOldSequence(m.origin, m.target)
+	if err != nil && m.phase == Done {
+		m.printf("warning: %v", err)
+		return nil
+	}
+	return err
+}

@@ -29,10 +29,23 @@ func Compare(origin *Stream, newest uint64, mirror jsapi.StreamState) error {
 		return fmt.Errorf("%w: the broker's last sequence is %d, the cluster's %d", errAhead, o.LastSeq, mirror.LastSeq)
 	case o.Messages == mirror.Messages:
 		return nil
-	case origin.Config.MaxAge > 0 && (expiredSince(o, mirror) || expiredSince(mirror, o)):
+	case origin.Config.MaxAge > 0 && (expiredSince(o, mirror) && lacksOnlyOld(origin, mirror) || expiredSince(mirror, o)):
 		return nil
 	}
 	return fmt.Errorf("%w: the broker has %d, the cluster %d", ErrCounts, o.Messages, mirror.Messages)
+}
+
+// maxClockSkew is how much earlier than the broker the cluster may remove an expired message.
+const maxClockSkew = 10 * time.Second
+
+// lacksOnlyOld reports whether the messages before the mirror's first one have reached max_age. Otherwise a purge or
+// another limit has removed them. If the result is false only because messages are rare, the broker soon removes its own.
+func lacksOnlyOld(origin *Stream, mirror jsapi.StreamState) bool {
+	latest := mirror.FirstTime
+	if mirror.Messages == 0 {
+		latest = origin.State.LastTime
+	}
+	return origin.Now.Sub(latest) >= origin.Config.MaxAge-maxClockSkew
 }
 
 // expiredSince reports whether later can be the state earlier without some of its oldest messages. Two servers never

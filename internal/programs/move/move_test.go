@@ -57,7 +57,7 @@ func TestMovePhases(t *testing.T) {
 		{"bound elsewhere", "open", 0, "check --to"},
 		{"closed", "open", 0, "check --to"},
 		{"none", "open", Done, ""},
-		{"none", "mirror", 0, "no such stream"},
+		{"none", "mirror", 0, "only copy"},
 		{"none", "none", 0, "no such stream"},
 		{"open", "foreign", 0, "another stream"},
 		{"open", "open", 0, "another stream"},
@@ -115,6 +115,8 @@ func TestMoveCompares(t *testing.T) {
 		{"purged", closedOrigin, state(5, 9, 5), state(1, 9, 9), 9, "differ"},
 		{"expired in the broker", expiring, state(5, 9, 5), state(1, 9, 9), 9, ""},
 		{"expired in the cluster", expiring, state(1, 9, 9), state(5, 9, 5), 9, ""},
+		{"purged in the cluster", expiring + "000", state(1, 9, 9), state(5, 9, 5), 9, "differ"},
+		{"emptied in the cluster", expiring + "000", state(1, 9, 9), state(10, 9, 0), 9, "differ"},
 		{"expired and skipped", expiring, state(1, 9, 9), state(5, 9, 4), 9, "differ"},
 	} {
 		origin := parseStream(t, tc.config)

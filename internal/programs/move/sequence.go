@@ -51,3 +51,17 @@ func (m *mover) purge(ctx context.Context, request fields) error {
 	}
 	return nil
 }
+
+// checkOldSequence returns an error if a build without this purge has switched an empty stream, and no later message has
+// given the replicas its sequence. The command must not purge then: a replica may have new messages that count from 1.
+func checkOldSequence(origin, target *Stream) error {
+	next := origin.State.FirstKept()
+	lacksPurge := origin.Config.Metadata[targetKey] == "" && origin.State.Messages == 0 && next > 1 && target.Config.Replicas > 1
+	hasContinued := target.State.LastSeq >= next && target.State.FirstKept() >= next
+	if !lacksPurge || hasContinued {
+		return nil
+	}
+	return fmt.Errorf("an older build has switched this empty stream, so its replicas may count from 1. Stop its publishers, and save each message "+
+		"that a replica has below sequence %d: see /jsz?streams=true. Then run 'nats stream purge %s --seq %[1]d' in the cluster, "+
+		"publish a message, and run the command again", next, origin.Config.Name)
+}
