@@ -140,6 +140,9 @@ func (b *build) make(out, texts string) error {
 	if err := parts.writeList(filepath.Join(out, name+".cdx.json")); err != nil {
 		return err
 	}
+	if err := filepath.Walk(out, makeReadable); err != nil {
+		return err
+	}
 	if err := writeArchive(filepath.Join(out, name), b.dir, b.system == "windows"); err != nil {
 		return err
 	}
@@ -147,6 +150,17 @@ func (b *build) make(out, texts string) error {
 		return nil
 	}
 	return b.writePackages(out)
+}
+
+// makeReadable undoes the builder's umask. The services and the image do not run as the owner of their files.
+func makeReadable(path string, info fs.FileInfo, err error) error {
+	if err != nil {
+		return err
+	}
+	if info.Mode()&0o100 != 0 {
+		return os.Chmod(path, 0o755)
+	}
+	return os.Chmod(path, 0o644)
 }
 
 // compile builds the programs into a directory.

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 )
 
@@ -30,6 +32,21 @@ func TestClearDirRemovesOnlyItsOwnFiles(t *testing.T) {
 		}
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestMakeReadable(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no umask")
+	}
+	for mode, want := range map[os.FileMode]os.FileMode{0o750: 0o755, 0o600: 0o644} {
+		file := filepath.Join(t.TempDir(), "file")
+		if err := errors.Join(os.WriteFile(file, nil, mode), filepath.Walk(filepath.Dir(file), makeReadable)); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(file); err != nil || info.Mode() != want {
+			t.Errorf("the mode %v has not become %v: %v", mode, want, err)
 		}
 	}
 }

@@ -17,12 +17,12 @@ description: |
 contents:
   - {src: "${DIR}/vigil", dst: /usr/bin/vigil, expand: true}
   - {src: "${DIR}/vigil-lab", dst: /usr/bin/vigil-lab, expand: true}
-  - {src: vigil.service, dst: /usr/lib/systemd/system/vigil.service}
-  - {src: vigil-proxy.service, dst: /usr/lib/systemd/system/vigil-proxy.service}
+  - {src: vigil.service, dst: /usr/lib/systemd/system/vigil.service, file_info: {mode: 0644}}
+  - {src: vigil-proxy.service, dst: /usr/lib/systemd/system/vigil-proxy.service, file_info: {mode: 0644}}
   # Do not change these two files. If one changes, dpkg stops each update on machines whose users have edited
   # their copy, and asks which version to keep.
-  - {src: vigil.default, dst: /etc/default/vigil, type: config|noreplace}
-  - {src: vigil-proxy.default, dst: /etc/default/vigil-proxy, type: config|noreplace}
+  - {src: vigil.default, dst: /etc/default/vigil, type: config|noreplace, file_info: {mode: 0644}}
+  - {src: vigil-proxy.default, dst: /etc/default/vigil-proxy, type: config|noreplace, file_info: {mode: 0644}}
   - {src: "${DIR}/man/*.1", dst: /usr/share/man/man1/, expand: true}
   - {src: "${DIR}/completions/vigil.bash", dst: /usr/share/bash-completion/completions/vigil, expand: true}
   - {src: "${DIR}/completions/vigil-lab.bash", dst: /usr/share/bash-completion/completions/vigil-lab, expand: true}
