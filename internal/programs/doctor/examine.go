@@ -16,15 +16,16 @@ type diagnosis struct {
 	previous *Snapshot // nil without an earlier snapshot
 	report   Report
 
-	targets   map[string][]string // by account: the subjects with which the messages arrive there
-	gaps      []Gap               // found by the diagnosis, in addition to those of the snapshot
-	shares    []share             // results of the rules that have several
-	checked   map[string]bool     // by checkReach
-	interests []interest          // of the subscribers and streams
-	owners    owners
-	matched   int      // number of subscriptions that get the messages
-	streams   []string // names of the streams that store the messages
-	readers   int      // number of consumers for the messages; a stream that publishes them again counts as one
+	targets       map[string][]string // by account: the subjects with which the messages arrive there
+	gaps          []Gap               // found by the diagnosis, in addition to those of the snapshot
+	shares        []share             // results of the rules that have several
+	checked       map[string]bool     // by checkReach
+	interests     []interest          // of the subscribers and streams
+	owners        owners
+	matched       int      // number of subscriptions that get the messages
+	hasOnlyRelays bool     // they all belong to leaf connections between the checked servers
+	streams       []string // names of the streams that store the messages
+	readers       int      // number of consumers for the messages; a stream that publishes them again counts as one
 }
 
 // examine finds the problems that the snapshots show.
@@ -106,6 +107,8 @@ func (d *diagnosis) finish() {
 		r.Status, r.Summary = r.Findings[0].Level, r.Findings[0].Text
 	case !subscribersKnown:
 		r.Status, r.Summary = Unknown, "the server did not list the subscribers"
+	case d.hasOnlyRelays && probe.Replies == 0 && len(d.streams) > 0 && d.readers == 0: // no warning: a stream in another domain may copy them
+		r.Summary = fmt.Sprintf("stream %s stores the messages, but no consumer was found; only leaf connections subscribe, perhaps for that stream", printable(d.streams[0]))
 	case quietCount == 1 && d.matched == 1:
 		r.Summary = "there is a subscriber; nats-server does not report whether it still reads"
 	case quietCount > 0 && quietCount == d.matched:

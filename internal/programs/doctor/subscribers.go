@@ -111,7 +111,7 @@ func (d *diagnosis) listSubscribers(found []subscribed) {
 		}
 		d.checkState(conn, isCovered)
 	}
-	d.matched = len(d.report.Subscribers)
+	d.matched, d.hasOnlyRelays = len(d.report.Subscribers), len(found) > 0 && !hasEndpoint
 }
 
 // isRelay reports whether conn is a leaf connection to a server whose own clients were checked.

@@ -49,7 +49,9 @@ func (src *sources) ask(ctx context.Context, m doctor.Message) (answers [][]byte
 			return src.ask(ctx, m)
 		case len(answers) > 0, errors.Is(err, publisher.ErrNoResponders):
 			return answers, nil
-		case errors.Is(err, context.DeadlineExceeded):
+		case context.Cause(ctx) == errSeriesTooLong:
+			return nil, errSeriesTooLong
+		case errors.Is(err, context.DeadlineExceeded), context.Cause(ctx) == context.DeadlineExceeded:
 			return nil, fmt.Errorf("no answer within %v", src.flags.timeout)
 		default:
 			return nil, errors.New(cli.Text(err))

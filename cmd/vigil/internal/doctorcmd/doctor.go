@@ -95,7 +95,7 @@ func (f *doctorFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.probe, "probe", false, "publish a test message to SUBJECT; all its subscribers receive it")
 	flags.BoolVar(&f.watch, "watch", false, "repeat the report until interrupted")
 	flags.VarP(cli.Time(&f.interval, 2*time.Second), "interval", "i", "time between reports with --watch")
-	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "timeout for the answers of the servers; a server without any sign of life gets 40% of it")
+	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "how long to wait for an answer of the servers. A series of NATS requests may take four times as long, and a server without any sign of life gets 40% of it")
 }
 
 // firstInterval is the time between the first two snapshots. A client whose queue does not shrink in

@@ -2,16 +2,23 @@ package doctorcmd
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"vigil/auth"
 	"vigil/broker/brokertest"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/programs/cli"
 	"vigil/internal/programs/doctor"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -48,4 +55,23 @@ func TestAskWaitsForAnArrivingAnswer(t *testing.T) {
 			t.Errorf("got %d answers and the error %v, want 2 answers", len(answers), err)
 		}
 	})
+}
+
+func TestMonitoringByAddressWithOwnCA(t *testing.T) {
+	ca := pki.New(t)
+	for name, isValid := range map[string]bool{"127.0.0.1": true, "other.test": false} {
+		s := httptest.NewUnstartedServer(http.NotFoundHandler())
+		s.TLS, s.Config.ErrorLog = ca.Server(name), log.New(io.Discard, "", 0)
+		s.StartTLS()
+		defer s.Close()
+		transport := newTransport()
+		transport.TLSClientConfig = testenv.MustGet[*tls.Config](t)(auth.TLS(auth.TLSFiles{CAs: []string{ca.WriteCA()}}))
+		response, err := (&http.Client{Transport: transport}).Get(s.URL)
+		if err == nil {
+			response.Body.Close()
+		}
+		if (err == nil) != isValid {
+			t.Errorf("with a certificate for %s: %v", name, err)
+		}
+	}
 }
