@@ -2,7 +2,6 @@ package broker
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"math"
 	"net"
@@ -48,12 +47,9 @@ func (b snapshots) Varz() *monitor.Varz {
 	if t := s.cfg.TLS; t != nil {
 		v.TLSRequired, v.TLSTimeout = !t.AllowPlain, t.Timeout.Seconds()
 		v.TLSVerify = t.Config.ClientAuth == tls.RequireAndVerifyClientCert
-		if certs := t.Config.Certificates; len(certs) > 0 && len(certs[0].Certificate) > 0 {
-			if cert, err := x509.ParseCertificate(certs[0].Certificate[0]); err == nil { // Leaf can be nil
-				v.TLSCertNotAfter = cert.NotAfter
-			}
-		}
+		v.TLSCertNotAfter = firstExpiry(t.Config)
 	}
+	v.FirstCertExpiry = firstExpiry(allTLS(&s.cfg, b.listeners)...)
 	if addr := b.MonitorAddr(); addr != nil {
 		v.HTTPPort = addr.Port
 		if s.cfg.MonitorTLS {

@@ -29,7 +29,8 @@ type LeafRemote struct {
 	// string to sign. Its errors are logged. It may be called concurrently.
 	Login func(ctx context.Context, nonce string) (LeafLogin, error)
 	// TLS, if set, requires TLS. Without it, the broker uses TLS if the hub or the URL requires it, and
-	// trusts the CAs of the system.
+	// trusts the CAs of the system. Once it has used TLS, or if one URL has wss, all addresses need TLS.
+	// That lasts until a restart, or until a reload changes the addresses or turns TLS or HandshakeFirst on or off.
 	TLS *tls.Config
 	// HandshakeFirst requires TLS, and begins the handshake before the hub's INFO.
 	HandshakeFirst bool
@@ -114,10 +115,15 @@ func (r *LeafRemote) sameHub(other *LeafRemote) bool {
 	return r.account() == other.account() && slices.Equal(r.URLs, other.URLs)
 }
 
+// sameTLS cannot compare certificates.
+func (r *LeafRemote) sameTLS(other *LeafRemote) bool {
+	return (r.TLS == nil) == (other.TLS == nil) && r.HandshakeFirst == other.HandshakeFirst
+}
+
 // sameSettings reports whether a connection that was made for r also fits other. It cannot compare
 // logins and certificates.
 func (r *LeafRemote) sameSettings(other *LeafRemote) bool {
-	return r.sameHub(other) && (r.TLS == nil) == (other.TLS == nil) && r.HandshakeFirst == other.HandshakeFirst &&
+	return r.sameHub(other) && r.sameTLS(other) &&
 		slices.Equal(r.DenyImports, other.DenyImports) && slices.Equal(r.DenyExports, other.DenyExports) &&
 		r.DetectionTime == other.DetectionTime && r.PausedWait == other.PausedWait
 }

@@ -17,6 +17,11 @@ import (
 // defaultTLSTimeout is the default of TLS.Timeout.
 const defaultTLSTimeout = 2 * time.Second
 
+func (t *TLS) hasCertificate() bool {
+	c := t.Config
+	return c != nil && (len(c.Certificates) > 0 || c.GetCertificate != nil || c.GetConfigForClient != nil)
+}
+
 // verifiesClients reports whether clients need a certificate.
 func (t *TLS) verifiesClients() bool { return t.Config.ClientAuth == tls.RequireAndVerifyClientCert }
 
@@ -39,8 +44,10 @@ func (t *TLS) validate() error {
 	switch {
 	case t == nil:
 		return nil
-	case t.Config == nil || len(t.Config.Certificates) == 0 && t.Config.GetCertificate == nil && t.Config.GetConfigForClient == nil:
+	case t.Config == nil || !t.hasCertificate() && !t.AllowPlain:
 		return errors.New("broker: TLS: Config needs a certificate for the broker")
+	case !t.hasCertificate() && (t.Config.ClientAuth != tls.NoClientCert || t.MapUsers || len(t.PinnedCerts) > 0 || t.HandshakeFirst):
+		return errors.New("broker: TLS: ClientAuth, MapUsers, PinnedCerts and HandshakeFirst need a certificate for the broker")
 	case t.Timeout < 0 || t.InfoAfter < 0 || t.MaxRate < 0:
 		return errors.New("broker: TLS: Timeout, InfoAfter and MaxRate must not be negative")
 	case t.InfoAfter > 0 && !t.HandshakeFirst:

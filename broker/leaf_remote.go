@@ -25,6 +25,8 @@ type leaf struct {
 	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
 	// announced has the other servers of the hub's cluster.
 	announced atomic.Pointer[[]hubAddress]
+	// needsTLS applies to all addresses. As in nats-server, it is set by a wss URL, or by the first TLS handshake.
+	needsTLS atomic.Bool
 }
 
 const (
@@ -70,11 +72,13 @@ func (l *leaf) keepsLogin(remote *LeafRemote) bool {
 	return err != nil || login == lc.sentLogin
 }
 
+// startLeaf must be called while ls.remotes has the leaves from before the reload.
 func (ls *leaves) startLeaf(remote *LeafRemote) *leaf {
 	ctx, stop := context.WithCancel(ls.lifetime)
 	l := &leaf{leaves: ls, stop: stop, done: make(chan struct{})}
 	l.remote.Store(remote)
 	l.configured, _ = remote.addresses() // the configuration was checked
+	l.needsTLS.Store(l.hasWSS() || slices.ContainsFunc(ls.allRemotes(), l.inheritsTLSFrom))
 	// This goroutine ends with ctx. Shutdown and leaves.update wait for it.
 	ls.running.Go(func() {
 		defer close(l.done)
@@ -102,6 +106,7 @@ func (l *leaf) run(ctx context.Context) {
 				failures, retry = -1, leafRetryFirst
 			}
 		} else if ctx.Err() == nil {
+			err = l.explainTLS(address, err)
 			l.setProblem(address, err)
 			if kind := failureKind(address, err); !logged[kind] && len(logged) < maxLoggedFailures {
 				logged[kind] = true
@@ -136,9 +141,9 @@ func failureKind(address hubAddress, err error) string {
 	return address.url.Host + " " + err.Error()
 }
 
-// learn records the servers of the hub's cluster. They get the login of the address from, and TLS if
-// encrypted is set. With WebSocket, they keep its scheme and path.
-func (l *leaf) learn(info *hubInfo, from hubAddress, encrypted bool) {
+// learn records the servers of the hub's cluster. They get the login of the address from.
+// With WebSocket, they keep its scheme and path.
+func (l *leaf) learn(info *hubInfo, from hubAddress) {
 	hosts := info.LeafURLs
 	if from.isWebSocket() {
 		hosts = info.WebSocketURLs
@@ -154,9 +159,6 @@ func (l *leaf) learn(info *hubInfo, from hubAddress, encrypted bool) {
 		}
 		u := *from.url
 		u.Host = host
-		if encrypted && !from.isWebSocket() {
-			u.Scheme = "tls"
-		}
 		if net.ParseIP(name) != nil && net.ParseIP(from.tlsName) == nil { // few certificates have IP addresses
 			name = from.tlsName
 		}

@@ -162,7 +162,7 @@ func (h *hubSearch) dialOldHost(timeout time.Duration) (net.Conn, error) {
 
 // open sends conn to found after its INFO, or closes it.
 func (h *hubSearch) open(address hubAddress, conn net.Conn, dialedAt time.Time) hubAttempt {
-	s, err := openHub(h.ctx, h.old.leaf.remote.Load(), address, conn, dialedAt)
+	s, err := openHub(h.ctx, h.old.leaf.dialSettings(), address, conn, dialedAt)
 	if err != nil {
 		return hubSilent
 	}

@@ -347,7 +347,8 @@ type TLS struct {
 	Config *tls.Config
 	// Timeout limits the duration of a client's handshake. The default is 2 s.
 	Timeout time.Duration
-	// AllowPlain also accepts clients without TLS.
+	// AllowPlain also accepts clients without TLS. Config may then be empty: the broker only announces
+	// TLS, for a load balancer that ends it.
 	AllowPlain bool
 	// HandshakeFirst makes the broker wait for the TLS handshake before it sends INFO. So
 	// nothing is sent in plain text. Clients must support that: in nats.go, set the

@@ -17,14 +17,19 @@ import (
 // tlsSettings are the keys about TLS on the broker's main port.
 type tlsSettings struct {
 	key        item // tls
+	isEmpty    bool // tls {}
 	allowPlain bool // allow_non_tls
 	mapUsers   bool // the certificate identifies the user: verify_and_map
 }
 
 func (r *reader) tls(i item) {
 	r.tlsSettings.key = i
-	r.file.Broker.TLS = r.tlsConfig(i)
 	r.fieldKeys["TLS"] = i
+	if m, ok := i.value.(*table); ok && len(m.names) == 0 { // with allow_non_tls, this means that a load balancer ends TLS
+		r.file.Broker.TLS, r.tlsSettings.isEmpty = &broker.TLS{Config: new(tls.Config)}, true
+		return
+	}
+	r.file.Broker.TLS = r.tlsConfig(i)
 }
 
 // finishTLS connects the tls map with the rest of the file, after the whole file was read.
@@ -32,6 +37,9 @@ func (r *reader) finishTLS() {
 	t := r.file.Broker.TLS
 	if t == nil {
 		return
+	}
+	if r.tlsSettings.isEmpty && !r.tlsSettings.allowPlain {
+		r.errorf(r.tlsSettings.key, "want cert_file and key_file, or allow_non_tls: true if a load balancer ends TLS")
 	}
 	t.AllowPlain = r.tlsSettings.allowPlain // allow_non_tls is outside of the tls map
 	r.tlsSettings.mapUsers = t.MapUsers     // for finishLogins

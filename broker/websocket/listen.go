@@ -152,6 +152,9 @@ func (l *Listener) Reload(cfg Config) error {
 	return nil
 }
 
+// TLSConfig returns the present TLS settings, or nil. The broker reports when their certificates expire. Do not change them.
+func (l *Listener) TLSConfig() *tls.Config { return l.config.Load().TLS }
+
 // Accept waits for the next client.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {

@@ -88,6 +88,8 @@ type Varz struct {
 	Suspected     uint64  `json:"-"` // how often a client's PONG became overdue
 	NoSubscribers uint64  `json:"-"` // messages that had no subscriber
 	Ended         []Ended `json:"-"` // closed connections, by reason
+
+	FirstCertExpiry time.Time `json:"-"` // of all ports and remotes; also for the status page
 }
 
 // Ended counts the connections that were closed for one reason.
