@@ -51,6 +51,7 @@ func BenchmarkStream(b *testing.B) {
 		{"nats.go-written-acks", readWithWrittenAcks},
 		{"nats.go-acks", readWithAcks},
 		{"Workers", readWith(subscriber.Replay(subscriber.Workers("d")), subscriber.Concurrency(benchHandlers))},
+		{"Workers-default", readWith(subscriber.Replay(subscriber.Workers("d")))},
 	}
 	for _, srv := range servers {
 		for _, filter := range filters {
