@@ -29,7 +29,7 @@ const (
 	maxDeliveries = 8
 	workTimeout   = 30 * time.Second
 	storeTimeout  = 15 * time.Second
-	jobTimeout    = time.Minute // hands on a job that ignores its deadline; longer than the other two together
+	jobTimeout    = time.Minute // if work hangs despite its timeout, the job runs again; longer than the other two together
 )
 
 func main() {
