@@ -32,7 +32,7 @@ func (l streamLookup) subjectsInMove(ctx context.Context, id streamID, config *j
 	case err == nil && after.Mirror == nil: // a server that lags still shows the mirror
 		l.p.streams.setListed(successor, after.Subjects)
 		return nil
-	case cannotAsk && sealedFor >= movedWait:
+	case cannotAsk && sealedFor >= movedWait && !l.p.streams.hasMaxAcked(successor):
 		return nil
 	}
 	return before.Subjects

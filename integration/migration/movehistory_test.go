@@ -246,7 +246,11 @@ func (g *growth) testLostInCluster(t *testing.T) {
 	mark := map[string]string{"vigil.move.origin": origin.CachedInfo().Created.UTC().Format(time.RFC3339Nano)}
 	_, err := g.cluster.CreateStream(t.Context(), jetstream.StreamConfig{Name: "FORGOTTEN", Metadata: mark})
 	testenv.Must(t, err)
-	rig.CheckOneLine(t, g.startMove(t, "FORGOTTEN"), 1, "keep the broker's copy")
+	for range 4 { // new messages take the sequences of the lost ones
+		rig.CheckOneLine(t, g.startMove(t, "FORGOTTEN"), 1, "keep the broker's copy")
+		_, err = g.cluster.Publish(t.Context(), "FORGOTTEN", nil)
+		testenv.Must(t, err)
+	}
 }
 
 func (g *growth) testCopyDeleted(t *testing.T) {

@@ -112,12 +112,16 @@ func (m *mover) checkSwitched(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if last := m.target.State.LastSeq; last < newest {
-		return fmt.Errorf("the cluster's stream ends at sequence %d, but the broker's at %d; keep the broker's copy, check the cluster's /healthz, and run the command again. "+
-			"If the cluster has lost these messages, save them with 'nats stream backup' in the broker", last, newest)
+	state := m.target.State
+	// A mirror keeps the times of the messages, so a later one shows that the cluster has used a sequence again.
+	hasOthers := state.Messages > 0 && state.FirstSeq <= newest && state.FirstTime.After(m.origin.State.LastTime)
+	if state.LastSeq < newest || hasOthers {
+		return fmt.Errorf("the cluster's stream lacks messages up to sequence %d; keep the broker's copy, check the cluster's /healthz, and run the command again. "+
+			"If the cluster has lost them: %s", newest, mergeAdvice)
 	}
 	err = checkOldSequence(m.origin, m.target)
-	if err != nil && m.phase == Done {
+	mayBeIntact := state.FirstKept() >= m.origin.State.FirstKept()
+	if err != nil && m.phase == Done && mayBeIntact {
 		m.printf("warning: %v", err)
 		return nil
 	}

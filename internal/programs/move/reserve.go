@@ -112,8 +112,8 @@ func (m *mover) pruneReservations(ctx context.Context) ([]Consumer, error) {
 	return all.Consumers, m.deleteReservations(ctx, all.Consumers)
 }
 
-// deleteReservations deletes all reservations except those for the broker's consumers in keep. The origin must not be
-// sealed. That proves that no reservation has started, even if the cluster's list is out of date.
+// deleteReservations deletes all reservations except those for the broker's consumers in keep, and those that may be in use.
+// The origin must not be sealed. That proves that no reservation has started, even if the cluster's list is out of date.
 func (m *mover) deleteReservations(ctx context.Context, keep []Consumer) error {
 	all, err := m.cluster.list(ctx, "CONSUMER.LIST."+m.name)
 	if err != nil {
@@ -121,6 +121,11 @@ func (m *mover) deleteReservations(ctx context.Context, keep []Consumer) error {
 	}
 	for _, r := range all.Consumers {
 		if !r.pausedByMove() || slices.ContainsFunc(keep, func(c Consumer) bool { return c.Name == r.Name && c.movable() }) {
+			continue
+		}
+		// The broker's consumer may have expired because its program waits in the cluster already.
+		mayHaveExpired := r.Config.Durable != "" && r.Config.InactiveThreshold > 0
+		if mayHaveExpired && (r.Requests > 0 || r.Config.DeliverSubject != "") {
 			continue
 		}
 		delete(m.reserved, r.Name)
