@@ -29,7 +29,7 @@ type LeafRemote struct {
 	// string to sign. Its errors are logged. It may be called concurrently.
 	Login func(ctx context.Context, nonce string) (LeafLogin, error)
 	// TLS, if set, requires TLS. Without it, the broker uses TLS if the hub or the URL requires it, and
-	// trusts the CAs of the system. Once it has used TLS, or if one URL has wss, all addresses need TLS.
+	// trusts the CAs of the system. After any TLS handshake, or if one URL has wss, all addresses need TLS.
 	// That lasts until a restart, or until a reload changes the addresses or turns TLS or HandshakeFirst on or off.
 	TLS *tls.Config
 	// HandshakeFirst requires TLS, and begins the handshake before the hub's INFO.

@@ -15,6 +15,9 @@ import (
 )
 
 func TestTLSWithoutCertificate(t *testing.T) {
+	if url := startTest(t, Config{TLS: &TLS{Config: new(tls.Config), AllowPlain: true}}).URL(); !strings.HasPrefix(url, "nats://") {
+		t.Errorf("no client can connect to %s", url)
+	}
 	for name, change := range map[string]func(*Config){
 		"":               func(*Config) {},
 		"required":       func(c *Config) { c.TLS.AllowPlain = false },

@@ -38,12 +38,13 @@ func (l *leaf) dialSettings() *LeafRemote {
 func (l *leaf) explainTLS(address hubAddress, err error) error {
 	remote, scheme := l.remote.Load(), address.url.Scheme
 	isConfigured := remote.TLS != nil || remote.HandshakeFirst || scheme == "tls" || scheme == "wss"
-	isPlainHub := errors.Is(err, errHubLacksTLS) || scheme == "ws" && errors.Is(err, errHubHandshake)
+	_, hasCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	isPlainHub := errors.Is(err, errHubLacksTLS) || scheme == "ws" && errors.Is(err, errHubHandshake) && !hasCertificate
 	switch {
 	case isConfigured || !isPlainHub:
 		return err
 	case l.hasWSS():
 		return fmt.Errorf("%w; the remote has a wss URL, so all its addresses need TLS: turn TLS on at this hub, or remove its URL", err)
 	}
-	return fmt.Errorf("%w; the remote has used TLS before, so all its addresses need it: turn TLS on at this hub, or restart the broker to send the login in plain text", err)
+	return fmt.Errorf("%w; the remote has begun a TLS handshake before, so all its addresses need TLS: turn TLS on at this hub, or restart the broker to send the login in plain text", err)
 }

@@ -75,6 +75,7 @@ var situations = []struct {
 	{name: "the same with a tls URL", schemes: "tls", refuse: clients + natsGo + leaves},
 	{name: "the same after a failed handshake", schemes: "nats", isUntrusted: true, refuse: leaves, send: "nats.go"},
 	{name: "a failover from tls to nats", schemes: "tls nats", refuse: clients + natsGo + leaves},
+	{name: "the same if tls never works", schemes: "tls nats", isUntrusted: true, refuse: clients + natsGo + leaves},
 	{name: "a failover from wss to ws", schemes: "wss ws", refuse: natsGo + leaves},
 	{name: "ws next to a wss that never works", schemes: "wss ws", isUntrusted: true, refuse: natsGo + leaves},
 }
@@ -91,6 +92,9 @@ func TestNoLoginInPlainText(t *testing.T) {
 				n := newNetwork(t, certificate, strings.Fields(s.schemes), slices.Contains(strings.Fields(leaves), name))
 				programs[name](t, n.urls)
 				testenv.Eventually(t, "the first attempt", func() bool { return n.hasLogin() || s.isUntrusted && n.endedAtFirst.Load() > 0 })
+				if name == "guard" && len(n.urls) > 1 {
+					testenv.Eventually(t, "an attempt for a second line", func() bool { return n.sawPlainText.Load() || n.endedAtPlain.Load() > 0 })
+				}
 				n.turnTLSOff()
 				testenv.Eventually(t, "attempts at the server without TLS", func() bool { return n.sawPlainText.Load() || n.endedAtPlain.Load() >= 3 })
 				if got := n.sawPlainText.Load(); got != (name == s.send) {

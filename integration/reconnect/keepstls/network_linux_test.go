@@ -37,6 +37,8 @@ func newNetwork(t *testing.T, certificate *tls.Config, schemes []string, forLeav
 			LeafNode:  server.LeafNodeOpts{Host: "127.0.0.1", Port: testenv.Port(t), NoAdvertise: true, TLSConfig: certificate, TLSTimeout: patience},
 			Websocket: server.WebsocketOpts{Host: "127.0.0.1", Port: testenv.Port(t), NoTLS: certificate == nil, TLSConfig: certificate},
 		}
+		// The guard opens a second line only in a cluster.
+		o.Cluster = server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: testenv.Port(t), NoAdvertise: true}
 		port := o.Port
 		if schemes[0] == "wss" {
 			port = o.Websocket.Port

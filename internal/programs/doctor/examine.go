@@ -109,6 +109,9 @@ func (d *diagnosis) finish() {
 		r.Status, r.Summary = Unknown, "the server did not list the subscribers"
 	case d.hasOnlyRelays && probe.Replies == 0 && len(d.streams) > 0 && d.readers == 0: // no warning: a stream in another domain may copy them
 		r.Summary = fmt.Sprintf("stream %s stores the messages, but no consumer was found; only leaf connections subscribe, perhaps for that stream", printable(d.streams[0]))
+		if gaps := d.findGaps(); len(gaps) > 0 {
+			r.Summary += "; the doctor could not see " + gaps[0].What
+		}
 	case quietCount == 1 && d.matched == 1:
 		r.Summary = "there is a subscriber; nats-server does not report whether it still reads"
 	case quietCount > 0 && quietCount == d.matched:

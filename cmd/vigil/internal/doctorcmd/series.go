@@ -12,7 +12,7 @@ import (
 // maxTimeouts limits a series, so that overloaded servers cannot delay the report without end.
 const maxTimeouts = 4
 
-var errSeriesTooLong = errors.New("the answers take too long; pass a longer --timeout")
+var errSeriesTooLong = errors.New("its earlier answers have used up the time; pass a longer --timeout")
 
 // series is the context for requests that follow each other: a server beyond a leaf connection needs up to 35.
 // It ends after a timeout without an answer, or after maxTimeouts. Goroutines can use it at the same time.

@@ -189,7 +189,7 @@ func TestFactsInBrowser(t *testing.T) {
 		t.Fatal("the wrong password was accepted")
 	}
 	tab := testenv.OpenTab(t, "http://"+b.MonitorAddr().String(), 1280, 900)
-	tab.Await(`/since the start: 1\. Free disk space for streams: [\d.]+ [MG]iB\. The first certificate expires in \d/.test(document.querySelector("#facts")?.innerText)`)
+	tab.Await(`/since the start: 1\. Free disk space for streams: [\d.]+ [MG]iB\. A certificate expires in \d/.test(document.querySelector("#facts")?.innerText)`)
 	picture(t, tab, "facts")
 }
 
