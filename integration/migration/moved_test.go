@@ -56,6 +56,7 @@ func TestMoveConsumers(t *testing.T) {
 	t.Run("refused before the switch", g.testRefusedEarly)
 	t.Run("no permission to switch", g.testNoPermission)
 	t.Run("refused after the switch", g.testRefusedLate)
+	t.Run("a program waits in the cluster", g.testWaitsEarly)
 	t.Run("start time", g.testStartTime)
 	t.Run("readers at the old place", g.testReaders)
 }
@@ -144,6 +145,30 @@ func (g *smallGrowth) testNoPermission(t *testing.T) {
 		t.Errorf("the next message: %+v, %v; want that the broker stores it", ack, err)
 	}
 	testenv.Must(t, g.run(t, stream, func(string) {}))
+}
+
+// A program has changed to the cluster too early, so its consumer expires in the broker.
+func (g *smallGrowth) testWaitsEarly(t *testing.T) {
+	ctx, out := t.Context(), ""
+	origin := g.addStream(t, jetstream.StreamConfig{Name: "EAGER"}, 3)
+	_, err := origin.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "a", MaxAckPending: 10, InactiveThreshold: time.Hour})
+	testenv.Must(t, err)
+	testenv.Must(t, g.run(t, "EAGER", func(line string) {
+		out += line
+		if !strings.HasPrefix(line, "switching") {
+			return
+		}
+		nc := g.cluster.Conn()
+		testenv.Must(t, nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.EAGER.a", nc.NewRespInbox(), nil))
+		testenv.Eventually(t, "the pull request", func() bool {
+			c, err := g.cluster.Consumer(ctx, "EAGER", "a")
+			return err == nil && c.CachedInfo().NumWaiting > 0
+		})
+		testenv.Must(t, origin.DeleteConsumer(ctx, "a"))
+	}))
+	if _, err := g.cluster.Consumer(ctx, "EAGER", "a"); err != nil || !strings.Contains(out, "consumer a as paused") {
+		t.Errorf("want that the consumer stays, and is named: %v; %s", err, out)
+	}
 }
 
 // Consumers are created and deleted after the last check.

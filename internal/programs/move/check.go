@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/internal/moment"
 	"vigil/internal/wait"
 	"vigil/publisher"
 )
@@ -114,7 +115,8 @@ func (m *mover) checkSwitched(ctx context.Context) (err error) {
 	}
 	state := m.target.State
 	// A mirror keeps the times of the messages, so a later one shows that the cluster has used a sequence again.
-	hasOthers := state.Messages > 0 && state.FirstSeq <= newest && state.FirstTime.After(m.origin.State.LastTime)
+	latest := moment.Max(m.origin.State.FirstTime, m.origin.State.LastTime) // the broker's clock may have been set back
+	hasOthers := state.Messages > 0 && state.FirstSeq <= newest && state.FirstTime.After(latest)
 	if state.LastSeq < newest || hasOthers {
 		return fmt.Errorf("the cluster's stream lacks messages up to sequence %d; keep the broker's copy, check the cluster's /healthz, and run the command again. "+
 			"If the cluster has lost them: %s", newest, mergeAdvice)

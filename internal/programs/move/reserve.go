@@ -12,7 +12,7 @@ import (
 // the switch is the only complete check: the API does not show the limits of the cluster's servers. It also keeps a
 // program that connects to the cluster early from creating the consumer at the first message.
 
-// reserveConsumers creates or updates the reservations. If the cluster refuses one, it deletes all of them.
+// reserveConsumers creates or updates the reservations. If the cluster refuses one, it deletes those that cannot be in use.
 func (m *mover) reserveConsumers(ctx context.Context) error {
 	consumers, err := m.pruneReservations(ctx) // the others would count for the limits
 	if err != nil {
@@ -26,7 +26,7 @@ func (m *mover) reserveConsumers(ctx context.Context) error {
 		if isRefusal(err) {
 			_ = m.deleteReservations(ctx, nil) // the next run does it, too
 			return fmt.Errorf("not switched: the cluster refuses the consumer %s: %w; change or delete consumers in the broker, "+
-				"or raise the cluster's limits, and run the command again", c.Name, err)
+				"or raise the cluster's limits. If you delete one, also delete a paused copy that the cluster still has. Then run the command again", c.Name, err)
 		}
 		if err != nil {
 			return err
