@@ -26,7 +26,7 @@ type Config struct {
 	DiskReserve int64
 	// Limits are limits for the clients of all accounts.
 	Limits Limits
-	// Logger logs state changes and damage. nil disables logging.
+	// Logger logs state changes and damage. nil disables logging. It must not block: streams would wait for it.
 	Logger *slog.Logger
 }
 
