@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A cluster without a domain cannot be asked, so only its acks show that it holds a subject.
+// A cluster without a domain cannot be queried, so only its acks show that it holds a subject.
 func TestAcksOfTheClusterOutlastTheMovedStream(t *testing.T) {
 	var known knownStreams
 	origin, now := streamID{"vigil", "S"}, time.Now()

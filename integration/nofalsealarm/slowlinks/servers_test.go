@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
+	"vigil/internal/failover"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
@@ -56,7 +57,12 @@ func natsLeaf(s *scene, hub *url.URL) *nats.Conn {
 }
 
 func vigilLeaf(s *scene, hub *url.URL) *nats.Conn {
-	return s.startLeaf(broker.LeafRemote{URLs: []string{hub.String()}})
+	remote := broker.LeafRemote{URLs: []string{hub.String()}}
+	if s.shape.pause > 0 {
+		// The link is a proxy, and on a busy machine its round trips can show that. Only an explicit wait applies then.
+		remote.PausedWait = failover.DefaultPausedWait
+	}
+	return s.startLeaf(remote)
 }
 
 func (s *scene) startLeaf(remote broker.LeafRemote) *nats.Conn {
