@@ -57,6 +57,7 @@ func TestMoveConsumers(t *testing.T) {
 	t.Run("no permission to switch", g.testNoPermission)
 	t.Run("refused after the switch", g.testRefusedLate)
 	t.Run("a program waits in the cluster", g.testWaitsEarly)
+	t.Run("updated during the copy", g.testUpdatedInCopy)
 	t.Run("start time", g.testStartTime)
 	t.Run("readers at the old place", g.testReaders)
 }
@@ -145,6 +146,17 @@ func (g *smallGrowth) testNoPermission(t *testing.T) {
 		t.Errorf("the next message: %+v, %v; want that the broker stores it", ack, err)
 	}
 	testenv.Must(t, g.run(t, stream, func(string) {}))
+}
+
+func (g *smallGrowth) testUpdatedInCopy(t *testing.T) {
+	config := g.addStream(t, jetstream.StreamConfig{Name: "UPDATED"}, 3).CachedInfo().Config
+	config.NoAck = true
+	err := g.run(t, "UPDATED", func(line string) {
+		if strings.HasPrefix(line, "copying") {
+			updateStream(t, g.broker, config)
+		}
+	})
+	checkErrorText(t, "the move", err, "no_ack cannot be moved")
 }
 
 // A program has changed to the cluster too early, so its consumer expires in the broker.

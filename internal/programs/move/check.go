@@ -99,6 +99,9 @@ func (m *mover) checkSwitch(ctx context.Context) error {
 	if m.phase != Copying {
 		return errors.New("another program has changed one of the two streams; run the command again")
 	}
+	if err := CheckMovable(&m.config); err != nil { // a program may have updated the stream
+		return err
+	}
 	if err := m.checkPurge(ctx); err != nil {
 		return fmt.Errorf("not switched: %w, and run the command again", err)
 	}
