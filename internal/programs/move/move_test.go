@@ -232,3 +232,13 @@ func TestSpaceInAccount(t *testing.T) {
 		}
 	}
 }
+
+// The advice to purge is for messages that count from 1, never for the moved ones.
+func TestOriginIsEmptiedAfterAnOldSwitch(t *testing.T) {
+	origin, target := parseStream(t, closedOrigin), parseStream(t, ownTarget+`,"num_replicas":3`)
+	origin.State = jsapi.StreamState{FirstSeq: 11, LastSeq: 10, LastTime: time.Now()}
+	for firstAt, want := range map[time.Duration]string{-time.Hour: "", time.Hour: "nats stream purge"} {
+		target.State = jsapi.StreamState{Messages: 10, FirstSeq: 1, LastSeq: 10, FirstTime: origin.State.LastTime.Add(firstAt)}
+		checkMoveError(t, firstAt.String(), checkOldSequence(origin, target), want)
+	}
+}

@@ -58,7 +58,7 @@ func checkOldSequence(origin, target *Stream) error {
 	next := origin.State.FirstKept()
 	lacksPurge := origin.Config.Metadata[targetKey] == "" && origin.State.Messages == 0 && next > 1 && target.Config.Replicas > 1
 	hasContinued := target.State.LastSeq >= next && target.State.FirstKept() >= next
-	if !lacksPurge || hasContinued {
+	if !lacksPurge || hasContinued || target.hasMessagesOf(origin) { // the origin may have become empty after the switch
 		return nil
 	}
 	return fmt.Errorf("an older build has switched this empty stream, so its replicas may count from 1. Stop its publishers, and save each message "+
