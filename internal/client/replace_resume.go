@@ -155,6 +155,7 @@ func (cl *Client) describeAbsence(from origin, next *conn, now time.Time) absenc
 		shortLived:       from.shortLived,
 		wasServerAway:    isNewProcess || from.wasSilent || wasUnreachable || cl.delay.wasInterrupted,
 		knowsOtherServer: hasPeers || !isSamePlace || from.hasLeft,
+		nameLag:          cl.dialer.dns.Lag(next.server.address, from.since),
 	}
 }
 

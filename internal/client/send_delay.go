@@ -36,6 +36,8 @@ type absence struct {
 	shortLived       int  // as search.Request.ShortLived
 	wasServerAway    bool // false if only the connection has ended, and the same process has soon answered again
 	knowsOtherServer bool // the subscribers may have been there
+
+	nameLag time.Duration // as search.Resolver.Lag
 }
 
 // subscribersWait returns the time that subscribers need to return, if they have had the same absence.
@@ -44,7 +46,7 @@ func (a absence) subscribersWait() time.Duration {
 		return 0
 	}
 	backoff := search.NextAttemptWithin(a.length, a.shortLived)
-	return max(RestartWait, backoff+backoff/8)
+	return max(RestartWait, backoff+backoff/8) + a.nameLag
 }
 
 // sendDelay is the time in which a new connection holds messages. Its end is set at the reconnect. The queue flows until it

@@ -149,6 +149,14 @@ func TestWaitFollowsTheBackoff(t *testing.T) {
 	}
 }
 
+// A subscriber makes its next attempt after the end of the last answer that the name is missing.
+func TestWaitIncludesTheLagOfAMissingName(t *testing.T) {
+	got := absence{length: time.Minute, wasServerAway: true, nameLag: time.Second}.subscribersWait()
+	if want := time.Second + RestartWait; got != want {
+		t.Errorf("the wait is %v, want %v", got, want)
+	}
+}
+
 func TestWaitEndsInTime(t *testing.T) {
 	const limit = 400 * time.Millisecond
 	request := func(r *rig) {

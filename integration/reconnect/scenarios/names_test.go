@@ -35,7 +35,14 @@ type zone struct {
 	wait    <-chan struct{} // answers are sent when it is closed; nil means at once
 	only    uint16          // the query type for which wait applies; 0 means all
 	onQuery func()          // called before each answer, unless it is nil
+	code    byte            // the response code; 0 is no error
 }
+
+// The response codes SERVFAIL and NXDOMAIN.
+const (
+	servFail = 2
+	notFound = 3
+)
 
 // The query types A and AAAA.
 const (
@@ -106,7 +113,10 @@ func (s *nameServer) serve() {
 		if z.onQuery != nil {
 			z.onQuery()
 		}
-		answer := reply(query[:end], z.ips, ok)
+		if !ok {
+			z.code = notFound
+		}
+		answer := reply(query[:end], z.ips, z.code)
 		if z.wait == nil || z.only != 0 && z.only != kindOf(query[:end]) {
 			_, _ = s.pc.WriteTo(answer, from)
 			continue
@@ -134,13 +144,11 @@ func question(query []byte) (name string, end int) {
 func kindOf(question []byte) uint16 { return binary.BigEndian.Uint16(question[len(question)-4:]) }
 
 // reply answers a query with the addresses of its type, in their order.
-func reply(question []byte, ips []netip.Addr, known bool) []byte {
+func reply(question []byte, ips []netip.Addr, code byte) []byte {
 	kind := kindOf(question)
 	r := append([]byte(nil), question...)
 	copy(r[2:], []byte{0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0})
-	if !known {
-		r[3] |= 3 // there is no such name
-	}
+	r[3] |= code
 	for _, ip := range ips {
 		if ip.Is4() != (kind == ipv4) || kind != ipv4 && kind != ipv6 {
 			continue

@@ -9,19 +9,21 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
 
 // Resolver looks up the names of servers, and remembers the results. So an attempt can use the earlier addresses of a
-// server while the DNS server does not answer. The zero value is ready to use.
+// server while the DNS server does not answer. It forgets the addresses of a missing name, because another system's server
+// may get them. The zero value is ready to use.
 type Resolver struct {
 	nameServer nameServer     // nil means net.DefaultResolver
 	lookUps    sync.WaitGroup // the lookups in progress
 
 	mu sync.Mutex
 	// Guarded by mu.
-	results      map[string]*dnsResult // by host and port
+	results      map[string]*dnsName // by host and port
 	isClosed     bool
 	hurriesUntil time.Time
 }
@@ -30,23 +32,14 @@ type nameServer interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// dnsResult has the result of the DNS lookups for a server. Resolver.mu guards it.
-type dnsResult struct {
-	addresses  []string  // the one that worked last comes first
-	err        error     // the error of the last lookup
-	lookedUpAt time.Time // when the last lookup ended, or the present one began
-	cancel     context.CancelFunc
-	ended      chan struct{} // closed when the lookup has ended; nil if none is in progress
+// dnsName has the DNS lookups for a server. Resolver.mu guards it.
+type dnsName struct {
+	dnsResult
+	cancel context.CancelFunc
+	ended  chan struct{} // closed when the lookup has ended; nil if none is in progress
 }
 
 const (
-	// dnsWait is how long a lookup may take before the addresses of an earlier one are used. The name may have moved, and
-	// its old server may still answer. The wait includes the separate lookups after lookUpAgain.
-	dnsWait = lookUpAgain + ParallelDelay
-	// shortDNSWait is enough for a name server nearby.
-	shortDNSWait = 50 * time.Millisecond
-	// lookUpEvery is the minimum time between two lookups of a name.
-	lookUpEvery = 2 * time.Second
 	// lookUpFor limits a lookup. It is long, because a lookup takes some seconds if the first of several DNS servers
 	// does not answer.
 	lookUpFor = 20 * time.Second
@@ -54,8 +47,8 @@ const (
 	lookUpAgain = time.Second
 )
 
-// LookUp returns the addresses of a server, which is a host and a port. It begins a DNS lookup, unless the last one was
-// less than lookUpEvery ago, and waits for that as await does. ended is closed when the lookup has ended; Result then
+// LookUp returns the addresses of a server, which is a host and a port. It begins a DNS lookup, unless the last result is
+// still valid, and waits for that as await does. ended is closed when the lookup has ended; Result then
 // returns the new addresses. ended is nil if no lookup was needed. A lookup continues even if ctx ends.
 func (r *Resolver) LookUp(ctx context.Context, server string) (addresses []string, ended <-chan struct{}) {
 	dns := r.refresh(server)
@@ -63,22 +56,22 @@ func (r *Resolver) LookUp(ctx context.Context, server string) (addresses []strin
 }
 
 // refresh begins a lookup if one is due, and returns a copy of the server's state.
-func (r *Resolver) refresh(server string) dnsResult {
+func (r *Resolver) refresh(server string) dnsName {
 	host, port, err := net.SplitHostPort(server)
 	if err != nil || IsIP(host) {
-		return dnsResult{addresses: []string{server}}
+		return dnsName{dnsResult: dnsResult{addresses: []string{server}}}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.results == nil {
-		r.results = make(map[string]*dnsResult)
+		r.results = make(map[string]*dnsName)
 	}
 	dns := r.results[server]
 	if dns == nil {
-		dns = new(dnsResult)
+		dns = new(dnsName)
 		r.results[server] = dns
 	}
-	if dns.ended == nil && time.Since(dns.lookedUpAt) >= lookUpEvery && !r.isClosed {
+	if dns.ended == nil && dns.isDue(time.Now()) && !r.isClosed {
 		ctx, cancel := context.WithTimeout(context.Background(), lookUpFor)
 		dns.ended, dns.lookedUpAt, dns.cancel = make(chan struct{}), time.Now(), cancel
 		r.lookUps.Add(1)
@@ -101,7 +94,7 @@ func IsIP(host string) bool {
 // Targets returns a target for each address of the servers, in their order. With shuffle, the addresses of each name are
 // in random order. A name without a known address is its own target.
 func (r *Resolver) Targets(ctx context.Context, servers []*url.URL, shuffle bool) (all []Target) {
-	states := make([]dnsResult, len(servers))
+	states := make([]dnsName, len(servers))
 	for i, u := range servers { // all lookups run in parallel
 		states[i] = r.refresh(u.Host)
 	}
@@ -125,24 +118,11 @@ func (r *Resolver) Targets(ctx context.Context, servers []*url.URL, shuffle bool
 func (r *Resolver) Hurry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.hurriesUntil = time.Now().Add(lookUpEvery)
-}
-
-// patience returns how long after its beginning a lookup may delay an attempt.
-func (dns dnsResult) patience(isInHurry bool) time.Duration {
-	var dnsErr *net.DNSError
-	hasAnswered := dns.err == nil || errors.As(dns.err, &dnsErr) && dnsErr.IsNotFound // at the last lookup
-	switch {
-	case len(dns.addresses) == 0: // the caller has nothing wrong to use meanwhile
-		return ParallelDelay
-	case isInHurry, !hasAnswered:
-		return shortDNSWait
-	}
-	return dnsWait
+	r.hurriesUntil = time.Now().Add(maxReuse)
 }
 
 // await returns the addresses of a server. A lookup in progress delays it only at its beginning.
-func (r *Resolver) await(ctx context.Context, server string, dns dnsResult) []string {
+func (r *Resolver) await(ctx context.Context, server string, dns dnsName) []string {
 	if dns.ended == nil {
 		return slices.Clone(dns.addresses)
 	}
@@ -156,6 +136,46 @@ func (r *Resolver) await(ctx context.Context, server string, dns dnsResult) []st
 	}
 	addresses, _ := r.Result(server)
 	return addresses
+}
+
+// Dial calls dial, which connects to one of the targets or addresses of server. It fails if the server's name is missing
+// before or after that call: a dial can last for seconds, and another system's server can get the address meanwhile.
+func (r *Resolver) Dial(ctx context.Context, server string, dial func() (net.Conn, error)) (net.Conn, error) {
+	before, isName := r.lastResult(server)
+	if !isName {
+		return dial()
+	}
+	if before.isMissing() { // the target is the name itself, so dial would make a lookup of its own
+		return nil, before.err
+	}
+	nc, err := dial()
+	if err != nil {
+		return nil, err
+	}
+	r.LookUp(ctx, server)
+	after, _ := r.lastResult(server)
+	if after.isMissing() {
+		nc.Close()
+		return nil, after.err
+	}
+	return nc, nil
+}
+
+// lastResult returns false for an IP address, and for a name that was never looked up.
+func (r *Resolver) lastResult(server string) (dnsResult, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dns := r.results[server]
+	if dns == nil {
+		return dnsResult{}, false
+	}
+	return dns.dnsResult, true
+}
+
+// Lag returns how late a client may notice that the name of server is back. It is 0 unless the name was missing after since.
+func (r *Resolver) Lag(server string, since time.Time) time.Duration {
+	dns, _ := r.lastResult(server)
+	return dns.lag(since)
 }
 
 // Known returns the addresses of each name that has some. Do not change them.
@@ -184,7 +204,7 @@ func (r *Resolver) Close() {
 }
 
 // lookUpName looks up a server's name, and stores the result in dns.
-func (r *Resolver) lookUpName(ctx context.Context, dns *dnsResult, host, port string) {
+func (r *Resolver) lookUpName(ctx context.Context, dns *dnsName, host, port string) {
 	ips, err := lookUpIPs(ctx, cmp.Or[nameServer](r.nameServer, net.DefaultResolver), host)
 	var found []string
 	for _, ip := range alternate(ips) {
@@ -192,16 +212,21 @@ func (r *Resolver) lookUpName(ctx context.Context, dns *dnsResult, host, port st
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	dns.err = err
-	if err == nil {
-		if len(dns.addresses) > 0 && slices.Contains(found, dns.addresses[0]) {
-			found = inFront(dns.addresses[0], found)
-		}
-		dns.addresses = found
-	}
-	dns.lookedUpAt = time.Now()
+	dns.record(found, err, isMissing(host, err), time.Now())
 	close(dns.ended)
 	dns.ended = nil
+}
+
+// isMissing reports whether err is the answer that host does not exist. For a name without a dot, such as that of a stopped
+// container, Docker passes on the SERVFAIL of systemd-resolved. Only the text of Go's own resolver shows that answer: the C
+// library gives it the same error as a silent name server.
+func isMissing(host string, err error) bool {
+	var dnsErr *net.DNSError
+	if !errors.As(err, &dnsErr) {
+		return false
+	}
+	isServFail := dnsErr.IsTemporary && dnsErr.Err == "server misbehaving"
+	return dnsErr.IsNotFound || isServFail && !strings.Contains(host, ".")
 }
 
 // lookUpIPs looks up all addresses of a host. Go's resolver sends two queries at once, for IPv4 and IPv6 addresses, and
@@ -246,9 +271,7 @@ func lookUpIPs(ctx context.Context, server nameServer, host string) ([]netip.Add
 
 // Result returns the result of the last lookup of a name.
 func (r *Resolver) Result(server string) ([]string, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	dns := r.results[server]
+	dns, _ := r.lastResult(server)
 	return slices.Clone(dns.addresses), dns.err
 }
 
@@ -279,9 +302,4 @@ func (r *Resolver) Prefer(server, address string) {
 	if dns := r.results[server]; dns != nil && slices.Contains(dns.addresses, address) {
 		dns.addresses = inFront(address, dns.addresses)
 	}
-}
-
-// inFront returns a copy of list with one of its elements moved to the front.
-func inFront(first string, list []string) []string {
-	return append([]string{first}, slices.DeleteFunc(slices.Clone(list), func(s string) bool { return s == first })...)
 }

@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/netip"
 	"net/url"
@@ -80,26 +81,94 @@ func TestNameChanges(t *testing.T) {
 	withDNS(t, answers{"ip": "192.0.2.1 ::ffff:192.0.2.2 2001:db8::1"}, func(_ *testing.T, d *dnsTest) {
 		d.want("IPv4 and IPv6 alternate", "192.0.2.1:1 [2001:db8::1]:1 192.0.2.2:1", 0)
 		d.Prefer(serverName, "192.0.2.2:1")
-		d.changeAfter(time.Second, answers{"ip": "192.0.2.3 192.0.2.2"})
+		d.changeAfter(minReuse/2, answers{"ip": "192.0.2.3 192.0.2.2"})
 		d.want("an address has worked, and no lookup is due", "192.0.2.2:1 192.0.2.1:1 [2001:db8::1]:1", 0)
-		time.Sleep(time.Second)
+		time.Sleep(minReuse / 2)
 		d.want("that address stays first after a lookup", "192.0.2.2:1 192.0.2.3:1", 0)
-		d.changeAfter(lookUpEvery, answers{"ip": "192.0.2.4"})
+		d.changeAfter(maxReuse, answers{"ip": "192.0.2.4"})
 		d.want("the name has moved", "192.0.2.4:1", 0)
-		d.changeAfter(lookUpEvery, answers{"ip": ""})
-		d.want("the name is missing", "192.0.2.4:1", 0)
+		d.changeAfter(maxReuse, answers{"ip": ""})
+		d.want("the name is missing", "", 0)
+		d.changeAfter(minReuse, answers{"ip": "192.0.2.4"})
+		d.want("the name is back", "192.0.2.4:1", 0)
+	})
+}
+
+func TestHowLongAnAnswerIsValid(t *testing.T) {
+	notFound, start := &net.DNSError{IsNotFound: true}, time.Unix(1000, 0)
+	for _, tc := range []struct {
+		why              string
+		err              error
+		took, wasMissing time.Duration
+		want, lag        time.Duration
+	}{
+		{"a quick answer", nil, time.Millisecond, 0, minReuse, 0},
+		{"a slower one", nil, 100 * time.Millisecond, 0, 500 * time.Millisecond, 0},
+		{"a busy name server", nil, time.Second, 0, maxReuse, 0},
+		{"a failure", &net.DNSError{IsTimeout: true}, time.Millisecond, 0, maxReuse, 0},
+		{"a name that has just gone", notFound, 0, longMissing - 1, minReuse, 0},
+		{"a name that has been missing for long", notFound, 0, longMissing, time.Second, time.Second},
+		{"the same at a busy name server", notFound, time.Second, time.Hour, maxReuse, maxReuse},
+		{"a name that is back", nil, 0, time.Hour, minReuse, 0},
+	} {
+		dns, now := dnsResult{lookedUpAt: start}, start.Add(tc.took)
+		if tc.wasMissing > 0 {
+			dns.missingSince = start.Add(-tc.wasMissing)
+		}
+		dns.record(nil, tc.err, isMissing("nats.test", tc.err), now)
+		if dns.isDue(now.Add(tc.want-1)) || !dns.isDue(now.Add(tc.want)) {
+			t.Errorf("%s is valid for %v, want %v", tc.why, dns.validUntil.Sub(now), tc.want)
+		}
+		if dns.lag(start) != tc.lag || dns.lag(now.Add(1)) != 0 {
+			t.Errorf("%s: the lag is %v, and %v in a later outage; want %v and 0", tc.why, dns.lag(start), dns.lag(now.Add(1)), tc.lag)
+		}
+	}
+}
+
+func TestNameGoesDuringADial(t *testing.T) {
+	withDNS(t, answers{"ip": "192.0.2.1"}, func(t *testing.T, d *dnsTest) {
+		d.want("the name exists", "192.0.2.1:1", 0)
+		own, peer := net.Pipe()
+		dials := 0
+		dial := func() (net.Conn, error) {
+			dials++
+			d.changeAfter(time.Second, answers{"ip": ""})
+			return own, nil
+		}
+		for range 2 {
+			if _, err := d.Dial(t.Context(), serverName, dial); !isMissing("nats.test", err) || dials != 1 {
+				t.Fatalf("the error is %v after %d dials; want the missing name, and one dial", err, dials)
+			}
+		}
+		if _, err := peer.Read(make([]byte, 1)); err != io.EOF {
+			t.Errorf("the other server reads %v, want the end of the connection", err)
+		}
+	})
+}
+
+func TestNameServerFailsDuringADial(t *testing.T) {
+	withDNS(t, answers{"ip": "192.0.2.1"}, func(t *testing.T, d *dnsTest) {
+		d.want("the name exists", "192.0.2.1:1", 0)
+		own, _ := net.Pipe()
+		got, err := d.Dial(t.Context(), serverName, func() (net.Conn, error) {
+			d.changeAfter(time.Second, nil)
+			return own, nil
+		})
+		if got != own {
+			t.Errorf("the dial fails with %v", err)
+		}
 	})
 }
 
 func TestNameServerFails(t *testing.T) {
 	withDNS(t, answers{"ip": "192.0.2.1"}, func(_ *testing.T, d *dnsTest) {
 		d.want("it works", "192.0.2.1:1", 0)
-		d.changeAfter(lookUpEvery, nil)
+		d.changeAfter(maxReuse, nil)
 		d.want("it is silent", "192.0.2.1:1", dnsWait)
 		d.want("the same lookup is still in progress", "192.0.2.1:1", 0)
 		time.Sleep(lookUpFor)
 		d.want("the lookup has just timed out", "192.0.2.1:1", 0)
-		time.Sleep(lookUpEvery)
+		time.Sleep(maxReuse)
 		d.want("it is silent in the next lookup", "192.0.2.1:1", shortDNSWait)
 	})
 }
@@ -107,7 +176,7 @@ func TestNameServerFails(t *testing.T) {
 func TestNameServerFailsWithTheServer(t *testing.T) {
 	withDNS(t, answers{"ip": "192.0.2.1"}, func(_ *testing.T, d *dnsTest) {
 		d.want("both work", "192.0.2.1:1", 0)
-		d.changeAfter(lookUpEvery, nil)
+		d.changeAfter(maxReuse, nil)
 		d.Hurry()
 		d.want("both are silent", "192.0.2.1:1", shortDNSWait)
 	})
@@ -131,7 +200,7 @@ func TestCloseEndsLookUps(t *testing.T) {
 		if time.Since(began) > time.Millisecond || d.queries.Load() != 0 {
 			t.Errorf("Close took %v, and left %d queries", time.Since(began), d.queries.Load())
 		}
-		d.changeAfter(lookUpEvery, answers{"ip": "192.0.2.1"})
+		d.changeAfter(maxReuse, answers{"ip": "192.0.2.1"})
 		d.want("no lookup begins after Close", "", 0)
 	})
 }
@@ -170,11 +239,10 @@ func TestPatienceWithTheNameServer(t *testing.T) {
 		isInHurry bool
 		want      time.Duration
 	}{
-		"the name may have moved":       {dnsResult{addresses: known}, false, dnsWait},
-		"the name was missing a moment": {dnsResult{addresses: known, err: &net.DNSError{IsNotFound: true}}, false, dnsWait},
-		"the name server was down":      {dnsResult{addresses: known, err: &net.DNSError{IsTimeout: true}}, false, shortDNSWait},
-		"a server is silent":            {dnsResult{addresses: known}, true, shortDNSWait},
-		"no address is known":           {dnsResult{}, true, ParallelDelay},
+		"the name may have moved":  {dnsResult{addresses: known}, false, dnsWait},
+		"the name server was down": {dnsResult{addresses: known, err: &net.DNSError{IsTimeout: true}}, false, shortDNSWait},
+		"a server is silent":       {dnsResult{addresses: known}, true, shortDNSWait},
+		"no address is known":      {dnsResult{}, true, ParallelDelay},
 	} {
 		if got := tc.last.patience(tc.isInHurry); got != tc.want {
 			t.Errorf("%s: the wait is %v, want %v", name, got, tc.want)
