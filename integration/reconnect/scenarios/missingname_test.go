@@ -100,10 +100,13 @@ func TestFreedAddressHasAnotherServer(t *testing.T) {
 				old, next := netip.AddrPortFrom(address(t), port), netip.AddrPortFrom(address(t), port)
 				own := natsServer(t, next, func(*server.Options) {})
 				vanish := container(t, old, own)
-				names.set(name, zone{ips: []netip.Addr{old.Addr()}})
+				var before, queries atomic.Int32
+				names.set(name, zone{ips: []netip.Addr{old.Addr()}, onQuery: func() { before.Add(1) }})
 				connect(t, at(name, port))
+				if kind == "guard" { // it looks the name up after nats.go, and each lookup has two queries
+					testenv.Eventually(t, "the guard's own lookup", func() bool { return before.Load() >= 4 })
+				}
 
-				var queries atomic.Int32
 				names.set(name, zone{code: tc.code, onQuery: func() { queries.Add(1) }})
 				vanish()
 				testenv.Eventually(t, "a lookup of the missing name", func() bool { return queries.Load() > 0 })
