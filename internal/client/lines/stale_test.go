@@ -134,3 +134,26 @@ func TestSearchIsSlowOnlyDuringAPause(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitForALineWithoutItsAddress(t *testing.T) {
+	answerAfterCut := func(cfg Config) *driver {
+		d := connect(t, cfg)
+		d.goStale(connection.CauseHostGone)
+		d.wait(5 * time.Second)
+		d.IsOrphaned = true
+		d.find(serverA)
+		return d
+	}
+	d := answerAfterCut(adopting)
+	d.wantAfter(3*time.Second, CloseOwn)
+
+	d = answerAfterCut(library)
+	d.wantAfter(3*time.Second, Search) // the candidate is too old
+	d.find(serverA)
+	d.want(CloseOwn)
+
+	d = answerAfterCut(adopting)
+	d.wait(2 * time.Second)
+	d.IsOrphaned = false
+	d.wantAfter(6*time.Second, CloseOwn) // a second longer than the silence
+}

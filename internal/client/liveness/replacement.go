@@ -22,6 +22,8 @@ type Replacement struct {
 	Answered    time.Time           // when the server answered on the new one
 	PausedWait  failover.PausedWait // how long to wait for a paused server while another one answers
 
+	IsOrphaned bool // as DialLog.IsOrphaned; set it before each Due
+
 	decision failover.Replacement
 }
 
@@ -35,7 +37,7 @@ func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence, dial failov
 		d.MaxPause -= r.Answered.Sub(r.Loss.At)
 	}
 	d.Acknowledged = MayBePaused(r.Loss, tcp, dial)
-	d.Dial = dial
+	d.Dial, d.IsOrphaned = dial, r.IsOrphaned
 	return d.Due(now, failover.TCP{
 		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,
 		Backoff: tcp.Backoff, Probes: tcp.Probes, WindowClosed: tcp.ZeroWindow, SinceAck: tcp.SinceAck, RTT: tcp.RTT,
