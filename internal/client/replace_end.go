@@ -45,6 +45,7 @@ func (cl *Client) detach(c *conn) leftovers {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.own = nil
+	cl.broadcast() // for awaitRevival
 	cl.dialer.servers.recordLoss(c.server.address, cmp.Or(c.stale.Load(), c.loss))
 	cl.requeueReplies(c)
 	if c.stale.Load() == nil {

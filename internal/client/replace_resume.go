@@ -99,6 +99,7 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event, from origin) (subs []r
 		c.in.notAllowed = append(c.in.notAllowed, s.err)
 	}
 	cl.delayMessages(from, c, time.Now())
+	cl.coverQueuedAcks()
 	cl.own, cl.next = c, nil
 	c.out.isOwn.Store(true)
 	cl.replyLines.clear()
