@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
 
+	"vigil/internal/lab"
 	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
 	"vigil/internal/programs/cli"
@@ -54,10 +56,13 @@ are milliseconds since the host lost power; null means "not within the run".
 Exit status: 0 if Vigil's subscriber behaved as documented with both brokers, 1 if not
 or if the lab failed, 2 for a wrong command line, 130 if interrupted.`
 
+// chartFiles has the file for the chart of each broker, or "" for no chart.
+type chartFiles struct{ cluster, broker string }
+
 func incidentCommand() *cobra.Command {
 	var run experiments.Incident
 	var asJSON bool
-	var svg string
+	var svg chartFiles
 	cmd := &cobra.Command{
 		Use:   "incident",
 		Short: "Measure what clients miss when a server's host loses power; same as vigil-lab without a command",
@@ -69,16 +74,17 @@ func incidentCommand() *cobra.Command {
 	registerTLS(cmd, &run.TLS)
 	registerJSON(cmd, &asJSON)
 	cmd.Flags().Var(cli.Time(&run.Outage, 0), "outage", "how long the host is away (default 12s)")
-	cmd.Flags().StringVar(&svg, "svg", "", "also write a chart to this file: what nats.go, the guard and Vigil's subscriber miss")
+	cmd.Flags().StringVar(&svg.cluster, "svg", "", "also write a chart to this file: the messages that the clients of nats-server's cluster miss")
+	cmd.Flags().StringVar(&svg.broker, "broker-svg", "", "also write a chart to this file: the messages that the clients of Vigil's broker miss")
 	return cmd
 }
 
 // runIncident runs the incident. If its Mode is "", it chooses the best mode that works here.
-func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool, svg string) error {
+func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool, svg chartFiles) error {
 	if err := checkWindow("outage", incident.Outage); err != nil {
 		return err
 	}
-	if err := checkFiles(svg); err != nil {
+	if err := checkFiles(svg.cluster, svg.broker); err != nil {
 		return err
 	}
 	return runInMode(incident.Mode, func(mode fault.Mode, reason error) error {
@@ -87,7 +93,9 @@ func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool
 			about: incident.About(reason), length: incident.Length(), run: incident.Run, writeJSON: writeJSONLines[experiments.Result],
 			writeText: experiments.WriteResults, verdict: experiments.IncidentVerdict,
 			save: func(results []experiments.Result) error {
-				return writeFile(svg, func(w io.Writer) error { return incident.WriteChart(w, results) })
+				return errors.Join(
+					writeFile(svg.cluster, func(w io.Writer) error { return incident.WriteChart(w, lab.NATSServer, results) }),
+					writeFile(svg.broker, func(w io.Writer) error { return incident.WriteChart(w, lab.Vigil, results) }))
 			},
 		}.measure(ctx, asJSON)
 	})

@@ -12,13 +12,27 @@ import (
 	"vigil/internal/lab/report"
 )
 
-// chartRows are the clients of nats-server that the chart shows, from the top.
-var chartRows = []struct{ contender, label string }{
-	{"nats.go", "nats.go as installed"},
-	{"nats.go-1s", "with a PING every second"},
-	{"nats.go-guarded", "with guard.Option"},
-	{lab.GuardedRedundantName, "with guard.Subscribe"},
-	{"vigil", "Vigil's subscriber"},
+type chartRow struct{ contender, label string }
+
+// charts has the chart of each broker: a name for its servers, and its clients from the top.
+var charts = map[string]struct {
+	servers string
+	rows    []chartRow
+}{
+	lab.NATSServer: {"three nats-servers", []chartRow{
+		{"nats.go", "nats.go as installed"},
+		{"nats.go-1s", "with a PING every second"},
+		{"nats.go-guarded", "with guard.Option"},
+		{lab.GuardedRedundantName, "with guard.Subscribe"},
+		{"vigil", "Vigil's subscriber"},
+	}},
+	lab.Vigil: {"Vigil's broker", []chartRow{
+		{"nats.go", "nats.go as installed"},
+		{"nats.go-1s", "with a PING every second"},
+		{"nats.go-guarded", "with guard.Option"},
+		{"vigil", "Vigil's subscriber"},
+		{"vigil-replay", "reading a stream"},
+	}},
 }
 
 // The layout of the chart, in pixels.
@@ -34,6 +48,7 @@ const (
 // The colours of the bars also differ in brightness, for readers who cannot distinguish hues.
 const (
 	receivedColour = "#2b7bba"
+	lateColour     = "#86b8de"
 	missedColour   = "#f8d3cd"
 	faultColour    = "#b3261e"
 	smallText      = `font-size="13" fill="#555"`
@@ -45,14 +60,15 @@ type chart struct {
 	axis period
 }
 
-// WriteChart draws the results of [Incident.Run] as SVG: which messages the clients in chartRows have missed.
+// WriteChart draws the results of [Incident.Run] as SVG: which messages the clients of one broker have missed.
 // The title has the same numbers, so it can serve as the picture's alternative text.
-func (i Incident) WriteChart(w io.Writer, results []Result) error {
+func (i Incident) WriteChart(w io.Writer, broker string, results []Result) error {
 	i = i.withDefaults()
+	rows := charts[broker].rows
 	var shown []Result
 	var counts []string
-	for _, row := range chartRows {
-		k := slices.IndexFunc(results, func(r Result) bool { return r.Broker == lab.NATSServer && r.Contender == row.contender })
+	for _, row := range rows {
+		k := slices.IndexFunc(results, func(r Result) bool { return r.Broker == broker && r.Contender == row.contender })
 		if k < 0 {
 			return fmt.Errorf("lab: chart: there is no result of %s", row.contender)
 		}
@@ -66,10 +82,10 @@ func (i Incident) WriteChart(w io.Writer, results []Result) error {
 	c.Add("<title>%s</title>", report.Escape(title))
 	c.Add(`<rect width="%d" height="%d" rx="6" fill="#fff"/>`, chartWidth, chartHeight) // the page may be dark
 	for k, r := range shown {
-		c.drawRow(barsTop+float64(k)*rowHeight, chartRows[k].label, r)
+		c.drawRow(barsTop+float64(k)*rowHeight, rows[k].label, r)
 	}
 	c.drawAxis()
-	c.drawLegend(i)
+	c.drawLegend(i, charts[broker].servers)
 	_, err := io.WriteString(w, c.End())
 	return err
 }
@@ -93,6 +109,10 @@ func (c chart) drawRow(top float64, label string, r Result) {
 	}
 	count, style := fmt.Sprintf("%d missed", r.Missed), ""
 	switch {
+	case r.Missed == 0 && r.ResumedMS != nil && !r.resumedInOutage(): // a stream on the failed host
+		c.drawBar(c.x(0), barsRight, top, lateColour)
+		c.Text((c.x(0)+barsRight)/2, top+textOffset, `text-anchor="middle" font-size="13"`, "received late, when the host is back")
+		count, style = count+", back after "+formatSeconds(*r.ResumedMS), `font-weight="bold"`
 	case r.Missed == 0:
 		style = `font-weight="bold"`
 	case r.ResumedMS == nil:
@@ -113,14 +133,14 @@ func (c chart) drawAxis() {
 	}
 }
 
-func (c chart) drawLegend(i Incident) {
+func (c chart) drawLegend(i Incident, servers string) {
 	left := barsLeft
 	for _, key := range []struct{ colour, text string }{{receivedColour, "received"}, {missedColour, "missed"}} {
 		c.drawBar(left, left+barHeight, legendTop, key.colour)
 		c.Text(left+barHeight+6, legendTop+textOffset, smallText, key.text)
 		left += 100
 	}
-	about := fmt.Sprintf("%d messages a second, three nats-servers", time.Second/i.Interval)
+	about := fmt.Sprintf("%d messages a second, %s", time.Second/i.Interval, servers)
 	if i.Mode == fault.Proxied {
 		about += ", simulated by a proxy"
 	}

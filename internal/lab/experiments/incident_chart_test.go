@@ -37,12 +37,12 @@ func TestChart(t *testing.T) {
 	results := []Result{{Result: lab.Result{Broker: lab.Vigil, Contender: "nats.go", Missed: 99}}} // not shown
 	for k, missed := range []int{16, 3, 2, 0, 20} {
 		r := measure(&lab.ClientProcess{Trace: trace(time.Duration(missed)*time.Second, 2, 2+missed)}, false)
-		r.Broker, r.Contender = lab.NATSServer, chartRows[k].contender
+		r.Broker, r.Contender = lab.NATSServer, charts[lab.NATSServer].rows[k].contender
 		results = append(results, r)
 	}
 	var out strings.Builder
 	incident := Incident{Mode: fault.Proxied, Outage: 8 * time.Second} // 43 pixels a second
-	testenv.Must(t, incident.WriteChart(&out, results))
+	testenv.Must(t, incident.WriteChart(&out, lab.NATSServer, results))
 	c := parseChart(t, out.String())
 
 	if want := "8 s after a server's power loss: nats.go as installed 11, with a PING every second 3, with guard.Option 2, with guard.Subscribe 0, Vigil's subscriber 11"; !strings.HasSuffix(c.Title, want) {
@@ -62,8 +62,32 @@ func TestChart(t *testing.T) {
 	if want := [][3]float64{{306, 40, 8 * 43}, {306, 72, 3 * 43}, {306, 104, 2 * 43}, {306, 168, 8 * 43}}; !slices.Equal(gaps, want) {
 		t.Errorf("x, y and width of the gaps are %v, want %v", gaps, want)
 	}
-	if incident.WriteChart(io.Discard, results[:2]) == nil {
+	if incident.WriteChart(io.Discard, lab.NATSServer, results[:2]) == nil {
 		t.Error("no error although results are missing")
+	}
+}
+
+// A stream on the failed host loses nothing, but the chart must show that its messages are late.
+func TestChartOfVigilsBroker(t *testing.T) {
+	var results []Result
+	for _, row := range charts[lab.Vigil].rows {
+		r := Result{Result: lab.Result{Broker: lab.Vigil, Contender: row.contender, ResumedMS: new(int64(1900)), Missed: 7}, Outage: 12 * time.Second}
+		if row.contender == "vigil-replay" {
+			r.ResumedMS, r.Missed = new(int64(12400)), 0
+		}
+		results = append(results, r)
+	}
+	var out strings.Builder
+	testenv.Must(t, Incident{}.WriteChart(&out, lab.Vigil, results))
+	c := parseChart(t, out.String())
+
+	if want := "Vigil's subscriber 7, reading a stream 0"; !strings.HasSuffix(c.Title, want) {
+		t.Errorf("title %q, want %q", c.Title, want)
+	}
+	for _, want := range []string{"0 missed, back after 12.4 s", "received late, when the host is back", "200 messages a second, Vigil's broker"} {
+		if !slices.Contains(c.Texts, want) {
+			t.Errorf("%q is not in %q", want, c.Texts)
+		}
 	}
 }
 
