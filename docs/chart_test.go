@@ -2,6 +2,7 @@ package docs
 
 import (
 	"encoding/xml"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,25 +10,32 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
-// The README's alternative text and the table of measurements have the same counts as the chart.
-func TestChartAgreesWithThePages(t *testing.T) {
-	var chart struct {
-		Title string `xml:"title"`
-	}
-	svg := readFile(t, "docs/power-loss.svg")
-	testenv.Must(t, xml.Unmarshal([]byte(svg), &chart))
-	if picture := "![" + chart.Title + "](docs/power-loss.svg)"; !strings.Contains(readFile(t, "README.md"), picture) {
-		t.Errorf("README.md lacks this line:\n%s", picture)
-	}
-	counts := regexp.MustCompile(`>(\d+) missed`).FindAllStringSubmatch(svg, -1)
-	if len(counts) == 0 {
-		t.Fatal("the chart has no counts")
-	}
-	_, section, _ := strings.Cut(readFile(t, "docs/reference/measurements.md"), "### The host loses power")
-	section, _, _ = strings.Cut(section, "\n#")
-	for _, count := range counts {
-		if !strings.Contains(section, "| "+count[1]+" |\n") {
-			t.Errorf("docs/reference/measurements.md has no row with the chart's %s missed messages", count[1])
+var missedCount = regexp.MustCompile(`>(\d+) missed`)
+
+// The alternative text of each chart, and its table of measurements, have the same counts as the chart.
+func TestChartsAgreeWithThePages(t *testing.T) {
+	for _, c := range []struct{ page, link, tableStart string }{
+		{"README.md", "docs/power-loss.svg", "| subscriber at Vigil's broker |"},
+		{"docs/cluster.md", "power-loss-cluster.svg", "| subscriber in a cluster |"},
+	} {
+		var chart struct {
+			Title string `xml:"title"`
+		}
+		svg := readFile(t, path.Join(path.Dir(c.page), c.link))
+		testenv.Must(t, xml.Unmarshal([]byte(svg), &chart))
+		if picture := "![" + chart.Title + "](" + c.link + ")"; !strings.Contains(readFile(t, c.page), picture) {
+			t.Errorf("%s lacks this line:\n%s", c.page, picture)
+		}
+		counts := missedCount.FindAllStringSubmatch(svg, -1)
+		if len(counts) == 0 {
+			t.Fatalf("%s has no counts", c.link)
+		}
+		_, table, _ := strings.Cut(readFile(t, "docs/reference/measurements.md"), c.tableStart)
+		table, _, _ = strings.Cut(table, "\n\n")
+		for _, count := range counts {
+			if !strings.Contains(table+"\n", "| "+count[1]+" |\n") {
+				t.Errorf("docs/reference/measurements.md has no row with the %s missed messages of %s", count[1], c.link)
+			}
 		}
 	}
 }

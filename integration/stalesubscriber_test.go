@@ -36,7 +36,7 @@ func TestStaleSubscriber(t *testing.T) {
 		if !bytes.Contains(unanswered, []byte("-ERR 'Stale Connection'")) {
 			t.Fatal("the server has closed the connection, but not as stale")
 		}
-		t.Logf("The server has closed the stale subscriber after %.1f s.", time.Since(vanished).Seconds())
+		t.Logf("With a PING every second, the server has closed the stale subscriber after %.1f s.", time.Since(vanished).Seconds())
 
 		orders.Await(t, feed.Next()+100)
 		published := feed.Finish(t)

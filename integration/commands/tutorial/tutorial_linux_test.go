@@ -105,14 +105,17 @@ func (r *reader) freezeTheSubscriber() {
 	r.broker.interrupt()
 }
 
-// The tutorial has the README's commands, and links to its output.
+// The tutorial has the README's commands and output. Only its broker has streams, for the next step.
 func (r *reader) crashWithoutFIN() {
 	commands := r.page.next("sh")
-	if other := r.readme.next("sh"); !slices.Equal(other, commands) {
-		r.t.Errorf("the README has %q, and the tutorial %q", other, commands)
+	output := r.page.next("text")
+	inREADME := slices.Concat(r.readme.next("sh"), r.readme.next("text"))
+	inREADME[0] += " --jetstream"
+	if inTutorial := slices.Concat(commands, output); !slices.Equal(inREADME, inTutorial) {
+		r.t.Errorf("the README has %q, and the tutorial %q", inREADME, inTutorial)
 	}
 	r.start(commands)
-	r.crashByHand(r.readme.next("text"))
+	r.crashByHand(output)
 	r.pub.await("unconfirmed")
 	r.pub.interrupt()
 	r.sub.interrupt()
@@ -135,8 +138,7 @@ func (r *reader) crashWithStream() {
 	output := r.page.next("text")
 	r.sub.run(commands[0])
 	r.start(commands[1:])
-	r.sub.await(output[:2]...) // an order and its header
-	output = slices.Delete(output, 1, 2)
+	r.sub.await(output[0], "Nats-Msg-Id:") // the page names the header only in its text
 	r.crashByHand(output[:3])
 	resumed := r.sub.position
 	for _, line := range output[3:] { // their order depends on which client returns first
