@@ -14,6 +14,7 @@ import (
 type uncheckedMsgs struct {
 	newest   uint64            // the highest number of such a message
 	overdue  uint64            // the highest number of a message whose stream has not answered in time
+	requeued uint64            // the highest number of a message that may have been sent again after a loss
 	subjects map[uint64]string // by number: the subjects of some messages that a PONG has ended
 	since    time.Time         // when subjects was empty
 	refused  lateRefusals      // not reported yet
@@ -22,8 +23,8 @@ type uncheckedMsgs struct {
 // lateRefusals describes messages that a stream has refused after a PONG had ended them.
 type lateRefusals struct {
 	count   int64
-	subject string // of the first message, if it is known
-	err     error  // of the first message
+	subject string // of the message with err, if it is known
+	err     error  // of the first message, or of one that may be stored
 }
 
 func (u *uncheckedMsgs) add(m *trackedMsg, now time.Time) {
@@ -50,6 +51,9 @@ func (u *uncheckedMsgs) recordAnswer(number uint64, a *jsapi.Stored) {
 	if u.refused.count == 0 {
 		u.refused.subject = u.subjects[number]
 		u.refused.err = fmt.Errorf("refused by a stream that was not known yet, and not sent again; call EnsureStream or Store first: %w", a.Error)
+	}
+	if err := jsapi.DoubtConflict(a.Error); number <= u.requeued && mayBeStored(err) {
+		u.refused.subject, u.refused.err = u.subjects[number], err
 	}
 	u.refused.count++
 }
