@@ -237,7 +237,7 @@ func TestWaitNeedsTheSamePlace(t *testing.T) {
 		c.login.serverID.ID = id
 		return c
 	}
-	cl := &Client{sender: new(sender)}
+	cl := &Client{sender: new(sender), dialer: new(dialer)}
 	old := at("nats:4222", "192.0.2.1:4222", "old")
 	for next, want := range map[*conn]bool{
 		at("nats:4222", "192.0.2.2:4222", "new"):  true,
