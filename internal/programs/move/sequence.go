@@ -62,6 +62,7 @@ func checkOldSequence(origin, target *Stream) error {
 		return nil
 	}
 	return fmt.Errorf("an older build has switched this empty stream, so its replicas may count from 1. Stop its publishers, and save each message "+
-		"that a replica has below sequence %d, as Vigil's CHANGELOG describes. Then run 'nats stream purge %s --seq %[1]d' in the cluster, "+
-		"publish the saved messages or a new one, and run the command again", next, origin.Config.Name)
+		"that a replica has below sequence %d. Then run 'nats stream purge %s --seq %[1]d' in the cluster, "+
+		"publish the saved messages or a new one, and run the command again. "+
+		"Vigil's docs/reference/upgrading.md#repair-a-stream-that-was-moved-while-empty has the steps", next, origin.Config.Name)
 }
