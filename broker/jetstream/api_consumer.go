@@ -152,7 +152,9 @@ func (e *engine) pullNext(r *api.Request) {
 			e.out.Status(r.Reply, "412 Required Api Level", "")
 			return
 		}
+		m := e.early.mark()
 		c.HandlePullRequest(r.Reply, r.Payload)
+		e.early.afterPullRequest(m, c)
 		if e.suspended.stream(r.Names[0]) != s { // the timers of suspended consumers must stay stopped
 			c.wake()
 		}

@@ -192,6 +192,8 @@ func (q *search) sendDirect(reply []byte) bool {
 	if !done {
 		return false
 	}
+	early := &q.stream.engine.early
+	m := early.mark()
 	switch out := &q.stream.out; {
 	case q.found && q.request.NoHeader:
 		out.Respond(reply, nil, q.message.Payload)
@@ -200,6 +202,7 @@ func (q *search) sendDirect(reply []byte) bool {
 	default:
 		q.stream.endDirect(reply, "404 Message Not Found", "")
 	}
+	early.afterDirectGet(m, q)
 	return true
 }
 

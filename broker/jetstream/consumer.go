@@ -72,7 +72,9 @@ func (c *streamConsumer) run() (next int64) {
 	if narrowed {
 		c.SaveConfig(c.encodeConfig())
 	}
+	m := s.engine.early.mark()
 	next = c.DeliverPending()
+	s.engine.early.afterDeliveries(m, c)
 	c.saveChanges()
 	return next
 }

@@ -27,6 +27,22 @@
 // Each message has a level of trust, from the way in which it has arrived at the broker. The broker decides by this level
 // whether the message may reach an account's API, and caches the level that a subject needs with its route.
 //
+// # Early output
+//
+// A sync can take 10 ms, and the next job waits for up to two. So reads, the output of a consumer, and the acks of a stream
+// in memory wait only for the changes of their own stream. They may be earlier than their job, but never different. A
+// consumer's output keeps its order. All other output waits for the next job, and holds back the later output of its stream
+// or account. So code that knows nothing of earlyOutput can delay output, but cannot reveal a change too early.
+//
+// There are three exceptions, in which output does not even wait for its own stream:
+//
+//   - It does not wait for the acks of readers, or for the deletions that they cause. A crash then only repeats messages.
+//     A confirmed ack waits. After a sync of maxCommitDelay, all consumers on disk wait for it, which limits the repeats.
+//   - A direct get of a committed message does not wait for newer messages. It reveals none of them.
+//   - A consumer with acks and a committed backlog does not wait for newer messages. Its pending count includes them, so a
+//     crash can lower that count, but not to 0. A count without them would fall at times, which readers take for a loss.
+//     Readers without acks would do so after a crash, so they wait.
+//
 // # Long work
 //
 // One goroutine serves all streams, so long work is divided. Other goroutines send long answers, and do most of a

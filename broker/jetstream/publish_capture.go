@@ -23,6 +23,7 @@ func (e *engine) capture(streams []*stream, m *newMessage) {
 		} else {
 			own := newMessage{subject: bytes.Clone(m.subject), header: bytes.Clone(m.header), payload: bytes.Clone(m.payload), republishes: m.republishes}
 			q.Then(s.captureTask(&own))
+			e.early.noteStored(s)
 		}
 	}
 }

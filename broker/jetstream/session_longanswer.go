@@ -2,7 +2,7 @@ package jetstream
 
 import "vigil/broker/jetstream/internal/output"
 
-// answerLoop sends long answers, each on a connection of its own: commitLoop uses that of the account.
+// answerLoop sends long answers, each on a connection of its own: sendLoop uses that of the account.
 func (s *session) answerLoop() {
 	for a := range s.longAnswers {
 		var out output.Buffer

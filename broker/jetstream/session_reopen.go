@@ -7,9 +7,9 @@ import (
 	"vigil/broker/jetstream/internal/api"
 )
 
-// storeFailed closes the broken store and suspends its streams. result is the result of the failed
-// commit.
-func (s *session) storeFailed(result commitResult) {
+// storeFailed closes the broken store and suspends its streams. result is the job whose commit
+// has failed.
+func (s *session) storeFailed(result commitJob) {
 	s.service.log.Error("cannot write to the store of the streams; opening it again", "error", result.err)
 	s.stopUnreadable() // their consumers in memory may have skipped messages, and must not continue
 	for _, c := range s.conns {
@@ -24,7 +24,7 @@ func (s *session) storeFailed(result commitResult) {
 				c.engine.out.JSON(a.reply, api.NewHead("stream_info")) // suspend replaces it with an error
 			}
 		}
-		out = append(out, c.engine.out.Data...)
+		out = append(out, c.engine.early.failJob()...)
 		c.engine.suspend(out, result.err)
 	}
 	_ = s.shared.disk.Close() // returns the same error, which is already logged

@@ -111,12 +111,12 @@ func (s *stream) deleteFinished(finished []uint64) {
 			return
 		}
 		if hasOneConsumerEach {
-			s.stored.Delete(seq)
+			s.stored.DeleteAcked(seq)
 			continue
 		}
 		m, found := s.stored.Get(seq)
 		if found && !s.needed(&m) {
-			s.stored.Delete(seq)
+			s.stored.DeleteAcked(seq)
 		}
 	}
 }

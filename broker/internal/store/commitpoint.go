@@ -12,13 +12,17 @@ func (p CommitPoint) Reached() bool {
 	return p.store == nil || p.store.committedBatches.Load() >= p.batches
 }
 
+// IsTaken reports whether Take has returned all batches up to this point.
+func (p CommitPoint) IsTaken() bool { return p.store == nil || p.store.takenBatches >= p.batches }
+
 // NextCommit returns the point after the commit of a change that is made now.
-func (st *Stream) NextCommit() CommitPoint {
-	s := st.store
-	if s.cfg.Volatile {
+func (st *Stream) NextCommit() CommitPoint { return st.commitPoint(st.store.nextBatch()) }
+
+func (st *Stream) commitPoint(batches uint64) CommitPoint {
+	if st.store.cfg.Volatile {
 		return CommitPoint{}
 	}
-	return CommitPoint{s, s.takenBatches + 1}
+	return CommitPoint{st.store, batches}
 }
 
 // CommitOfRemovals returns a point at which all earlier removals of messages are committed.

@@ -85,6 +85,13 @@ func (c *stagedChanges) addFile(name string, size int) {
 	c.fileBytes += size
 }
 
+// addDir makes the commit sync a directory.
+func (c *stagedChanges) addDir(name string) {
+	if !slices.Contains(c.dirs, name) {
+		c.dirs = append(c.dirs, name)
+	}
+}
+
 // take removes all changes and returns them.
 func (c *stagedChanges) take() (frame []byte, files, dirs []string) {
 	frame, files, dirs = c.frame.b, c.files, c.dirs
@@ -120,5 +127,6 @@ func (s *Store) endRecord(urgent bool) {
 		c.truncate(c.lastRecord)
 	default:
 		c.endRecord(urgent)
+		s.noteRecord()
 	}
 }

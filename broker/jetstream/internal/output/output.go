@@ -14,8 +14,33 @@ import (
 // second subject, the target, in place of the subscription ID. See Send in [service.Account].
 type Buffer struct {
 	Data []byte
+	// Early may be sent now, and Soon after the job in progress. They get their operations from the end of Data.
+	Early, Soon []byte
 	// Dropped is called for each message that is not sent. It can be nil.
 	Dropped func(target []byte, cause string)
+}
+
+// Len returns the length of all output.
+func (o *Buffer) Len() int { return len(o.Data) + len(o.Early) + len(o.Soon) }
+
+// MoveEnd moves the bytes of from that begin at offset to the end of to.
+func MoveEnd(from *[]byte, offset int, to *[]byte) {
+	switch {
+	case offset > 0:
+		*from, *to = (*from)[:offset], append(*to, (*from)[offset:]...)
+	case len(*to) == 0:
+		*from, *to = *to, *from
+	default:
+		*from, *to = Emptied(*from), append(*to, *from...)
+	}
+}
+
+// Emptied returns a used buffer for reuse. It leaves a large one to the garbage collector.
+func Emptied(b []byte) []byte {
+	if cap(b) > 2*Enough {
+		return nil
+	}
+	return b[:0]
 }
 
 // MaxMessage limits a message with its headers, in bytes. Only answers with long lists can have more. The protocol allows

@@ -209,7 +209,7 @@ func (q *Queue) Step() {
 			inputs, inputWork = inputs+1, inputWork+s.meter.Since(start)
 			q.workEach = inputWork / inputs
 		}
-		if len(s.out.Data) >= output.Enough {
+		if s.out.Len() >= output.Enough {
 			break
 		}
 	}

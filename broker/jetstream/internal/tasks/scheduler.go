@@ -86,7 +86,7 @@ func (s *Scheduler) RunTimers() (next int64) {
 	if s.stopped {
 		return math.MaxInt64
 	}
-	for budget := s.meter.Budget(MaxTimerWork); !budget.Spent() && len(s.out.Data) < output.Enough && s.Next() <= s.clock.Now; {
+	for budget := s.meter.Budget(MaxTimerWork); !budget.Spent() && s.out.Len() < output.Enough && s.Next() <= s.clock.Now; {
 		s.meter.Add(timerWork)
 		s.RunInTurn(s.timers.At(0))
 		s.Relieve()
