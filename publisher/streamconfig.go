@@ -14,7 +14,7 @@ import (
 )
 
 // StreamConfig has the settings of a stream for [Publisher.EnsureStream]. Only Name is required. A zero field selects
-// the default for a new stream, and accepts any value in an existing one.
+// the default for a new stream, and accepts any value in an existing one. Only WorkQueue must always match.
 type StreamConfig struct {
 	// Name is the stream's name, such as ORDERS. It must not contain spaces or any of . * > / \.
 	Name string
@@ -22,6 +22,7 @@ type StreamConfig struct {
 	Subjects []string
 	// MaxAge and MaxBytes limit the age of a message, and the size of all messages. At a limit, the stream removes its
 	// oldest messages, also unread ones. The default is no limit. A negative value also refuses an existing limit.
+	// A work queue has other rules: see WorkQueue.
 	MaxAge   time.Duration
 	MaxBytes int64
 	// Replicas is the number of servers that store each message. The default is 1; more need a cluster of nats-servers.
@@ -29,6 +30,12 @@ type StreamConfig struct {
 	// DuplicateWindow is how long the stream recognizes a message that is sent again. The default is the server's:
 	// usually 2 min, and at most MaxAge.
 	DuplicateWindow time.Duration
+	// WorkQueue makes a stream for jobs, which removes a job at its ack. At MaxBytes, it refuses new jobs, and keeps
+	// the old ones. Only Store, or Publish with Confirmed and NeedReceiver, detects that refusal. A MaxAge above 0 is an
+	// error, because it would remove unfinished jobs. All readers of a subject must use the same name for Workers or Durable.
+	//
+	// An existing work queue differs if it has a max_age, or a limit that discards old messages.
+	WorkQueue bool
 }
 
 // check returns an error for values that must not reach the server.
@@ -44,17 +51,24 @@ func (c StreamConfig) check() error {
 	if c.Replicas < 0 || c.DuplicateWindow < 0 {
 		return fmt.Errorf("%d replicas, duplicate window %v: want no negative value", c.Replicas, c.DuplicateWindow)
 	}
+	if c.WorkQueue && c.MaxAge > 0 {
+		return fmt.Errorf("MaxAge %v would remove unfinished jobs from a work queue; limit it with MaxBytes", c.MaxAge)
+	}
 	return jsapi.CheckStreamName(c.Name)
 }
 
 // settings returns the request that creates the stream.
 func (c StreamConfig) settings() jsapi.StreamSettings {
+	retention, discard := jsapi.LimitsRetention, jsapi.DiscardOld
+	if c.WorkQueue {
+		retention, discard = jsapi.WorkQueue, jsapi.DiscardNew
+	}
 	return jsapi.StreamSettings{
 		Name:            c.Name,
 		Subjects:        sortedSet(c.Subjects),
 		Storage:         jsapi.FileStorage,
-		Retention:       jsapi.LimitsRetention,
-		Discard:         jsapi.DiscardOld,
+		Retention:       retention,
+		Discard:         discard,
 		MaxAge:          max(c.MaxAge, 0),
 		MaxBytes:        max(c.MaxBytes, 0),
 		Replicas:        c.Replicas,
@@ -71,6 +85,7 @@ func streamConfigOf(s jsapi.StreamSettings) StreamConfig {
 		MaxBytes:        max(s.MaxBytes, 0),
 		Replicas:        s.Replicas,
 		DuplicateWindow: s.DuplicateWindow,
+		WorkQueue:       s.Retention == jsapi.WorkQueue,
 	}
 }
 
@@ -83,12 +98,14 @@ func (c StreamConfig) differences(s jsapi.StreamSettings) string {
 		}
 	}
 	compare("subjects", len(c.Subjects) > 0, fmt.Sprintf("%q", sortedSet(s.Subjects)), fmt.Sprintf("%q", sortedSet(c.Subjects)))
-	compare("max-age", c.MaxAge != 0, limitText(s.MaxAge), limitText(c.MaxAge))
+	compare("max-age", c.MaxAge != 0 || c.WorkQueue, limitText(s.MaxAge), limitText(c.MaxAge))
 	compare("max-bytes", c.MaxBytes != 0, limitText(s.MaxBytes), limitText(c.MaxBytes))
 	compare("replicas", c.Replicas != 0, fmt.Sprint(s.Replicas), fmt.Sprint(c.Replicas))
 	compare("dupe-window", c.DuplicateWindow != 0, s.DuplicateWindow.String(), c.DuplicateWindow.String())
 	compare("storage", true, s.Storage, jsapi.FileStorage)
-	compare("retention", true, s.Retention, jsapi.LimitsRetention)
+	compare("retention", true, s.Retention, c.settings().Retention)
+	compare("discard", c.WorkQueue && max(s.MaxBytes, s.MaxMessages) > 0, s.Discard, jsapi.DiscardNew)
+	compare("max-msgs-per-subject", c.WorkQueue && s.DiscardsPerSubject(), limitText(s.MaxPerSubject), "unlimited")
 	return strings.Join(found, ", ")
 }
 

@@ -38,6 +38,13 @@ type StreamSettings struct {
 	MaxMessageSize  int64         `json:"max_msg_size,omitempty"`
 	Replicas        int           `json:"num_replicas,omitempty"`
 	DuplicateWindow time.Duration `json:"duplicate_window,omitempty"`
+
+	DiscardNewPerSubject bool `json:"discard_new_per_subject,omitempty"`
+}
+
+// DiscardsPerSubject reports whether a new message can replace an old one with its subject. DiscardNew does not prevent that.
+func (s StreamSettings) DiscardsPerSubject() bool {
+	return s.MaxPerSubject > 0 && !s.DiscardNewPerSubject
 }
 
 // The values of StreamSettings in the streams that Vigil creates.
@@ -45,6 +52,7 @@ const (
 	FileStorage     = "file"
 	LimitsRetention = "limits"
 	DiscardOld      = "old"
+	DiscardNew      = "new" // with the retention WorkQueue
 )
 
 // Values of Error.ErrCode in the response to CreateStream.
@@ -66,7 +74,7 @@ var remedies = map[int]string{
 	ErrOverlap:          "choose other subjects, or use that stream: 'vigil stream ls' lists them",
 	ErrNotClustered:     "a single server has only 1 replica",
 	ErrNoPeers:          "choose fewer replicas or bytes, or start more servers",
-	ErrMaxStreams:       "remove a stream, or raise the account's max_streams",
+	ErrMaxStreams:       "raise the account's max_streams, or remove a stream that is no longer used",
 	ErrNoDiskSpace:      "choose a lower limit for the bytes, or give JetStream more disk space",
 	ErrMaxBytesRequired: "set a limit for the bytes",
 }
