@@ -145,7 +145,7 @@ func (r *Resolver) Dial(ctx context.Context, server string, dial func() (net.Con
 	if !isName {
 		return dial()
 	}
-	if before.isMissing() { // the target is the name itself, so dial would make a lookup of its own
+	if before.isMissing() { // dial would use an old address, or make a lookup of its own
 		return nil, before.err
 	}
 	nc, err := dial()
