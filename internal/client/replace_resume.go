@@ -59,6 +59,7 @@ func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Eve
 	o.HasPeers = o.HasPeers || old.info.Cluster != "" || next.info.Cluster != ""
 	o.HasSubs, o.InGroups = len(cl.subs.bySID) > 0, cl.subs.inGroups > 0
 	o.RoutesLagSince, o.SilentServers = old.RoutesLagSince(), cl.silentServers(old.server.address)
+	o.AddressErr = old.Dials.AddressErr()
 	o.Describe(e)
 	e.CatchesUp = cl.subs.readsOnlyStreams()
 	e.ConfirmedAtRisk = old.info.Cluster != "" && o.HasMoved && !o.HasLeft && cl.cfg.Resend

@@ -21,8 +21,17 @@ func (l *DialLog) IsOrphaned(old net.Conn, now time.Time) bool {
 	if before == nil || latest == nil || before.IP.Equal(latest.IP) {
 		return false
 	}
-	addresses := machineAddresses.get(now)
+	addresses, err := machineAddresses.get(now)
+	l.addressErr.Store(&err)
 	return hasIP(addresses, latest.IP) && !hasIP(addresses, before.IP)
+}
+
+// AddressErr returns the error if IsOrphaned has needed the addresses of this machine, and the system has refused to list them.
+func (l *DialLog) AddressErr() error {
+	if err := l.addressErr.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 func hasIP(addresses []net.Addr, ip net.IP) bool {
@@ -46,16 +55,17 @@ type addressCache struct {
 
 	// Guarded by mu.
 	addresses []net.Addr
+	err       error
 	listedAt  time.Time
 }
 
 // get returns no address if the system refuses the call. No connection then counts as orphaned.
-func (c *addressCache) get(now time.Time) []net.Addr {
+func (c *addressCache) get(now time.Time) ([]net.Addr, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now.Sub(c.listedAt).Abs() >= maxAddressAge { // callers read the clock before they get the lock
-		c.addresses, _ = c.list()
+		c.addresses, c.err = c.list()
 		c.listedAt = now
 	}
-	return c.addresses
+	return c.addresses, c.err
 }

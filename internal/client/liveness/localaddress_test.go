@@ -3,8 +3,11 @@ package liveness
 import (
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"time"
+
+	"vigil/connection"
 )
 
 type connFrom struct {
@@ -48,6 +51,12 @@ func TestIsOrphaned(t *testing.T) {
 			log.RecordLocalAddress(connFrom{ip: tc.latest})
 			if got := log.IsOrphaned(connFrom{ip: a}, now.Add(i*PollInterval)); got != tc.want {
 				t.Errorf("%s: %v", tc.name, got)
+			}
+			e := connection.Event{Kind: connection.EventResumed}
+			Outage{AddressErr: log.AddressErr()}.Describe(&e)
+			isRefused := tc.present == nil
+			if strings.Contains(e.String(), errors.ErrUnsupported.Error()) != isRefused {
+				t.Errorf("%s: the event is %q", tc.name, e)
 			}
 		}
 		if calls != tc.calls {
