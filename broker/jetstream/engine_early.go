@@ -155,7 +155,7 @@ func (x *earlyOutput) afterDeliveries(m outputMark, c *streamConsumer) {
 	if hasBacklog && c.Config.HasAcks() {
 		commit = store.CommitPoint{}
 	}
-	x.placeInOrder(m, c, commit)
+	x.placeInOrder(m, c, commit.Max(c.SavepointCommit())) // even the deletion for an ack can cause a savepoint
 }
 
 // placeInOrder places output that must follow a commit, and the earlier output of c.

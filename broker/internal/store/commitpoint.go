@@ -15,6 +15,14 @@ func (p CommitPoint) Reached() bool {
 // IsTaken reports whether Take has returned all batches up to this point.
 func (p CommitPoint) IsTaken() bool { return p.store == nil || p.store.takenBatches >= p.batches }
 
+// Max returns the later of two points of one store.
+func (p CommitPoint) Max(other CommitPoint) CommitPoint {
+	if other.batches > p.batches {
+		return other
+	}
+	return p
+}
+
 // NextCommit returns the point after the commit of a change that is made now.
 func (st *Stream) NextCommit() CommitPoint { return st.commitPoint(st.store.nextBatch()) }
 

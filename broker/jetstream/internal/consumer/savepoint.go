@@ -48,6 +48,14 @@ func (c *State) savepointFor(commit store.CommitPoint) *savepoint {
 	return &c.savepoints[len(c.savepoints)-1]
 }
 
+// SavepointCommit returns the commit of the last savepoint, if there is one. Deliveries must wait for it.
+func (c *State) SavepointCommit() store.CommitPoint {
+	if len(c.savepoints) == 0 {
+		return store.CommitPoint{}
+	}
+	return c.savepoints[len(c.savepoints)-1].commit
+}
+
 func (c *State) dropCommittedSavepoints() {
 	c.savepoints = slices.DeleteFunc(c.savepoints, func(p savepoint) bool { return p.commit.Reached() })
 }
