@@ -13,12 +13,12 @@
 //
 // This client has no socket, and no goroutine in the broker: the engine reads its messages from the client's write queue.
 // They are in the protocol's format there. Each message must be copied anyway, because the engine runs in another
-// goroutine, and its output waits for the sync.
+// goroutine, and its output may wait for a sync.
 //
 // The engine of each account handles these messages. It first changes its state and the store in memory, and appends
-// answers and deliveries to its output. The session sends the output only after the changes are synced to disk. So no
-// client learns of a message that a power loss could remove. A job is one batch of changes with the output that waits for
-// it. While the session commits one job, the engine prepares the next one.
+// answers and deliveries to its output. The session sends output only after the changes that it reveals are synced to
+// disk. So no client gets a message, or its ack, that a power loss could remove. A job is one batch of changes with the
+// output that waits for it. While the session commits one job, the engine prepares the next one.
 //
 // A message finds its consumers in a tree of their filters, and skips the others. The exception is a consumer that holds
 // messages from before a change of its filters, or from a restore: it is visited for every subject. A consumer holds the
@@ -29,19 +29,21 @@
 //
 // # Early output
 //
-// A sync can take 10 ms, and the next job waits for up to two. So reads, the output of a consumer, and the acks of a stream
-// in memory wait only for the changes of their own stream. They may be earlier than their job, but never different. A
-// consumer's output keeps its order. All other output waits for the next job, and holds back the later output of its stream
-// or account. So code that knows nothing of earlyOutput can delay output, but cannot reveal a change too early.
+// A sync can take 10 ms, and the output of the next job waits for up to two syncs. So reads, the output of a consumer, and
+// the acks of a stream in memory wait only for the changes of their own stream. Such output is sent earlier, but has the
+// same content. A consumer's output keeps its order. All other output waits for the next job. Unless it is from a publish to
+// a stream on disk, it also holds back the later output of its stream or account. So code that does not call earlyOutput can
+// delay output, but cannot reveal a change too early.
 //
 // There are three exceptions, in which output does not even wait for its own stream:
 //
 //   - It does not wait for the acks of readers, or for the deletions that they cause. A crash then only repeats messages.
-//     A confirmed ack waits. After a sync of maxCommitDelay, all consumers on disk wait for it, which limits the repeats.
+//     The confirmation of an ack still waits. If a commit takes longer than maxCommitDelay, the consumers of all streams on
+//     disk wait for it, which limits the repeats.
 //   - A direct get of a committed message does not wait for newer messages. It reveals none of them.
 //   - A consumer with acks and a committed backlog does not wait for newer messages. Its pending count includes them, so a
 //     crash can lower that count, but not to 0. A count without them would fall at times, which readers take for a loss.
-//     Readers without acks would do so after a crash, so they wait.
+//     Readers without acks would report such a loss after a crash, so they wait.
 //
 // # Long work
 //

@@ -17,12 +17,14 @@ type earlyOutput struct {
 	out  *output.Buffer
 	jobs *jobState // nil without a session; then no output is early
 
-	// running has those whose output must follow the job in progress, and next those whose output must follow the next job.
+	// The further output of a stream or consumer must follow the job in progress if it is in running, and the next job if it
+	// is in next.
 	running, next followers
 	// classified is the length of out.Data without the unclassified output at its end.
 	classified int
-	// copies counts the stored messages, except those that a client has published to publishedTo.
-	copies      uint64
+	// copies counts the stored messages, except the first one of each publish by a client.
+	copies uint64
+	// publishedTo is the stream of the publish in progress, until it has stored that first message.
 	publishedTo *stream
 }
 
@@ -35,7 +37,7 @@ const (
 	withNextJob             // out.Data
 )
 
-// followers has the owners of output that must follow a job. A consumer also follows its stream.
+// followers has the streams and consumers whose output must follow a job. A stream includes its consumers.
 type followers struct {
 	all       bool
 	streams   set[*stream]
@@ -81,8 +83,8 @@ func (x *earlyOutput) markPublish(s *stream) outputMark {
 	return x.mark()
 }
 
-// noteStored is called when s stores a message, or queues one that the engine has sent. Such a copy may reveal an uncommitted
-// message of another stream. On disk, it has a commit of its own.
+// noteStored is called when s stores a message, or queues one that the engine has sent. A copy may reveal an uncommitted
+// message of another stream. So a stream in memory follows the next job. A stream on disk waits for the commit of the copy.
 func (x *earlyOutput) noteStored(s *stream) {
 	if s == x.publishedTo {
 		x.publishedTo = nil
@@ -94,8 +96,8 @@ func (x *earlyOutput) noteStored(s *stream) {
 	}
 }
 
-// afterPublish classifies an ack. That of a stream on disk waits for its commit, and other output may pass it. The acks of
-// a stream in memory keep their order.
+// afterPublish classifies the output of a publish. For a stream on disk, it waits for the next job, and other output may
+// pass it. The acks of a stream in memory keep their order.
 func (x *earlyOutput) afterPublish(m outputMark, s *stream) {
 	x.publishedTo = nil
 	switch {
@@ -222,7 +224,7 @@ func (x *earlyOutput) endJob() {
 }
 
 // failJob is called if the commit of the job in progress has failed. It returns all output that follows that job. The caller
-// puts the usable part of both into out.Data, and all later output follows that.
+// must replace out.Data with the output that can still be sent. That output is unclassified.
 func (x *earlyOutput) failJob() (unsent []byte) {
 	unsent = append(x.out.Soon, x.out.Data...)
 	x.out.Soon, x.classified = nil, 0

@@ -402,7 +402,7 @@ func (r *remoteReader) handleStall(reply []byte) {
 }
 
 // confirm answers a flow control request. For a durable consumer, the answer acks all copied
-// messages. Like all output, it is sent after their commit.
+// messages. It is not early output, so it is sent after their commit.
 func (r *remoteReader) confirm(reply []byte) {
 	if r.target.stream.hasFailed() { // copied may include a message that was not stored
 		return

@@ -16,7 +16,7 @@ type addition struct{ batch, first uint64 }
 
 func (s *Store) nextBatch() uint64 { return s.takenBatches + 1 }
 
-// noteRecord is called for the last staged record. A new kind of record counts as a change.
+// noteRecord is called for the last staged record. Each kind that it does not name makes the stream's reads wait.
 func (s *Store) noteRecord() {
 	switch kind, id, _ := parseRecordHead(s.staged.frame.b[s.staged.lastRecord:]); kind {
 	case recordMessage, recordReference: // noteAppend follows

@@ -14,7 +14,7 @@ import (
 // second subject, the target, in place of the subscription ID. See Send in [service.Account].
 type Buffer struct {
 	Data []byte
-	// Early may be sent now, and Soon after the job in progress. They get their operations from the end of Data.
+	// Early may be sent now, and Soon after the commit in progress. The engine moves operations there from the end of Data.
 	Early, Soon []byte
 	// Dropped is called for each message that is not sent. It can be nil.
 	Dropped func(target []byte, cause string)
@@ -23,7 +23,7 @@ type Buffer struct {
 // Len returns the length of all output.
 func (o *Buffer) Len() int { return len(o.Data) + len(o.Early) + len(o.Soon) }
 
-// MoveEnd moves the bytes of from that begin at offset to the end of to.
+// MoveEnd cuts off (*from)[offset:], and appends it to *to. It may swap the two arrays, so no other slice may use them.
 func MoveEnd(from *[]byte, offset int, to *[]byte) {
 	switch {
 	case offset > 0:
