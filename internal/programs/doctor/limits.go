@@ -13,6 +13,7 @@ import (
 // streamLimits are the settings with which a stream refuses messages. A maximum below 1 is no limit.
 type streamLimits struct {
 	Storage       string `json:"storage"`
+	Retention     string `json:"retention"`
 	Replicas      int64  `json:"num_replicas"`
 	Sealed        bool   `json:"sealed"`
 	Discard       string `json:"discard"`
@@ -78,7 +79,10 @@ func (s streamSpace) refusal(name string) *Finding {
 		}
 		return &Finding{Level: level, Kind: kindStream, Text: fmt.Sprintf("stream %s %s new messages: %s", name, verb, why), Remedy: remedy}
 	}
-	const makeRoom = "raise that limit, or remove messages"
+	makeRoom := "raise that limit, or remove messages"
+	if s.Retention == "workqueue" { // all its messages are unfinished jobs
+		makeRoom = "raise that limit, or let workers finish jobs"
+	}
 	keepsOld := s.Discard == "new"
 	mayReplace := s.MaxPerSubject > 0 // a full stream still accepts a message that replaces one with its subject
 	own := quota{s.bytes, s.MaxBytes}

@@ -8,6 +8,21 @@ import (
 	"vigil/internal/testsupport/testenv"
 )
 
+func TestNoRemedyRemovesJobs(t *testing.T) {
+	full := quota{used: 2, limit: 1}
+	for _, s := range []streamSpace{
+		{streamLimits: streamLimits{MaxMessages: 1}},
+		{streamLimits: streamLimits{MaxBytes: 1}},
+		{server: full},
+		{account: full},
+	} {
+		s.Retention, s.Discard, s.messages, s.bytes = "workqueue", "new", 1, 1
+		if remedy := s.refusal("JOBS").Remedy; strings.Contains(remedy, "remove") {
+			t.Errorf("%+v: %s", s, remedy)
+		}
+	}
+}
+
 func TestStreamLimits(t *testing.T) {
 	for _, tc := range []struct {
 		config, account string // JSON keys; the stream has 10 messages of 100 bytes

@@ -25,13 +25,14 @@ const (
 	codeStoreFailed = 10077 // also for each limit of a stream
 )
 
-// notStoredError returns the error for a message that a stream has refused.
+// notStoredError returns the error for a message that a stream has refused. It advises no deletion, because the stream
+// may be a work queue, whose messages are all unfinished jobs.
 func notStoredError(subj string, answer *publisher.JetStreamError) error {
 	switch {
 	case answer.ErrCode == codeStoreFailed && strings.HasPrefix(answer.Description, "maximum"):
-		return fmt.Errorf("the stream for %s is full: %w; raise its limit with 'nats stream edit', or remove messages with 'nats stream purge'", subj, answer)
+		return fmt.Errorf("the stream for %s is full: %w; raise its limit with 'nats stream edit', or, in a work queue, let workers finish jobs", subj, answer)
 	case answer.ErrCode == codeAccountFull || answer.ErrCode == codeServerFull:
-		return fmt.Errorf("the storage for streams is full: %w; raise the limit of the server or the account, or delete a stream with 'vigil stream rm'", answer)
+		return fmt.Errorf("the storage for streams is full: %w; raise the limit of the server or the account; 'vigil stream ls' shows what uses the space", answer)
 	}
 	return fmt.Errorf("the stream for %s has refused a message: %w", subj, answer)
 }

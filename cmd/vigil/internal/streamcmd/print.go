@@ -97,6 +97,9 @@ func describe(s streamInfo) (rows [][]string) {
 	case canFill:
 		add("when full", "refuses new messages")
 	}
+	if c.Retention == jsapi.WorkQueue && c.DiscardsPerSubject() {
+		add("full subject", "removes its oldest message, also an unread one")
+	}
 	add("dupe-window", cmp.Or(formatAge(c.DuplicateWindow), "none"))
 	messages := fmt.Sprint(s.State.Messages)
 	if s.State.Messages > 0 {

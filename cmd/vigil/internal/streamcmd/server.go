@@ -91,7 +91,7 @@ func (s server) ensure(ctx context.Context, cfg publisher.StreamConfig, otherMax
 		_, err = s.pub.EnsureStream(ctx, cfg)
 	}
 	if errors.Is(err, publisher.ErrStreamDiffers) {
-		return fmt.Errorf("%w; it is unchanged: choose another name, or use 'nats stream edit' or 'vigil stream rm'", err)
+		return fmt.Errorf("%w; it is unchanged: %s", err, remedyForDifference(existing.WorkQueue, cfg.WorkQueue))
 	}
 	return s.explainTimeout(err)
 }
