@@ -33,7 +33,7 @@ func handle(m *subscriber.Msg) { fmt.Println(string(m.Data)) }
 
 func subscribe() error { %s return err }
 
-func publish() error { %s check(err); %s return err }
+func publish() error { %s check(err); %s check(err); %s return err }
 
 func durable() error {
 	sub, connectErr := subscriber.Connect(ctx, url, subscriber.Config{})
@@ -47,12 +47,13 @@ func durable() error {
 func TestGoPageInOrder(t *testing.T) {
 	t.Parallel()
 	shown := blocks(readFile(t, workerPage), "go", "sh")
-	if len(shown) != 7 {
-		t.Fatalf("%s has %d blocks, but this test follows 7", workerPage, len(shown))
+	if len(shown) != 8 {
+		t.Fatalf("%s has %d blocks, but this test follows 8", workerPage, len(shown))
 	}
-	subscribe, publish, store, worker, runWorker, durable, workQueue := shown[0], shown[1], shown[2], shown[3], shown[4], shown[5], shown[6]
+	subscribe, publish, storeOrder, storeJob := shown[0], shown[1], shown[2], shown[3]
+	worker, runWorker, durable, workQueue := shown[4], shown[5], shown[6], shown[7]
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	fragments := buildProgram(t, fmt.Sprintf(aroundFragments, subscribe, publish, store, durable), b.URL())
+	fragments := buildProgram(t, fmt.Sprintf(aroundFragments, subscribe, publish, storeOrder, storeJob, durable), b.URL())
 	workerProgram := buildProgram(t, worker, b.URL())
 	vigil := filepath.Join(t.TempDir(), "vigil.exe")
 	runGo(t, "build", "-ldflags=-s -w", "-o", vigil, "../cmd/vigil")
@@ -67,18 +68,13 @@ func TestGoPageInOrder(t *testing.T) {
 	}
 	follow := func(commands string) {
 		for line := range strings.Lines(commands) {
-			args := append(strings.Fields(line)[1:], "--server", b.URL())
-			switch {
-			case line == "go run .\n":
+			if line == "go run .\n" {
 				awaitJobs := startPrinter(ctx, t, workerProgram)
 				awaitJobs("hello", "hello")
-			case strings.HasPrefix(line, "nats "):
-				checkLosesNoJob(t, b)
-			case strings.HasPrefix(line, "vigil stream rm "):
-				run(vigil, append(args, "--force")...) // a reader confirms at the terminal
-			default:
-				run(vigil, args...)
+				continue
 			}
+			args := strings.Fields(strings.ReplaceAll(line, `"`, ""))[1:]
+			run(vigil, append(args, "--server", b.URL())...)
 		}
 	}
 
@@ -87,9 +83,9 @@ func TestGoPageInOrder(t *testing.T) {
 	run(fragments, "publish")
 	awaitOrders("orders.new: 3 apples")
 	follow(runWorker)
-	awaitEarlierJobs := startPrinter(ctx, t, fragments, "durable")
-	awaitEarlierJobs("hello", "hello")
-	follow(workQueue)
+	awaitEarlierOrders := startPrinter(ctx, t, fragments, "durable")
+	awaitEarlierOrders("2 pears")
+	follow(workQueue) // fails unless it describes the existing queue
 }
 
 // startPrinter starts a program. await checks its first lines of output, and then kills it.

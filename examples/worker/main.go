@@ -1,6 +1,6 @@
 // Command worker runs the jobs of a stream. Start it several times, and the workers share the jobs.
 //
-//	vigil stream add JOBS --subjects "jobs.>"
+//	vigil stream add JOBS --subjects "jobs.>" --retention work
 //	go run ./examples/worker
 //	vigil pub jobs.new 3s --jetstream
 //

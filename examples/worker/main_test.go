@@ -31,7 +31,7 @@ func store(t *testing.T, b *brokertest.Broker, jobs ...string) {
 	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{})
 	must(t, err)
 	t.Cleanup(func() { pub.Close() }) // after an earlier Close, the kit may wait for its reconnect
-	_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: "JOBS", Subjects: []string{"jobs.>"}})
+	_, err = pub.EnsureStream(ctx, publisher.StreamConfig{Name: "JOBS", Subjects: []string{"jobs.>"}, WorkQueue: true})
 	must(t, err)
 	for _, job := range jobs {
 		_, err = pub.Store(ctx, "jobs.new", []byte(job))
