@@ -73,7 +73,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		// Owned by the client. Ends after the check, and Shutdown waits for it.
 		b.wg.Go(func() {
 			p.settings = b.settings.Load()
-			p.user, p.err = b.logins.check(l, creds, slot)
+			p.user, p.err = b.logins.check(l, creds, how, slot)
 			p.done.Store(true)
 			c.WakeUp()
 		})

@@ -251,10 +251,18 @@ type Authenticator = Proof
 
 // A Login authenticates clients that are not in Config.Users, for example by their JWT.
 // Up to 64 calls run at once, so a slow one delays only its own client, which has Config.AuthTimeout.
-// A Login that compares hashes, or calls an operator, must limit its own use of the CPUs.
+//
+// On Linux, only as many calls run at once as the CPUs can finish in half a second. So a
+// crowd gets in even if the Login compares hashes. The broker measures the CPU time of
+// recent calls for that, and the first call runs alone for up to half a second.
+//
+// A Login that hashes should still compare at most one hash for each CPU at a time, and
+// remember the passwords that were right. It must set that limit on other systems, and if
+// it hashes in other goroutines, as argon2 does: the broker does not see that CPU time.
+//
 // Give its queries a timeout, because ctx has no deadline, and these still wait:
 //
-//   - Further logins wait while 64 calls run, and for up to half a second after refusals.
+//   - Further logins wait at the limit of calls, and for up to half a second after refusals.
 //   - [Broker.Reload] calls the Login for each of its connected clients, one after another.
 //   - An operator of package vigil/broker/login needs CPU time, so only one call runs for every two CPUs.
 //     Password hashes and custom Proofs share that limit.

@@ -18,16 +18,13 @@ type loginChecks struct {
 	log      *slog.Logger
 	lifetime context.Context // ends the checks in progress
 	slots    *throttle.Slots // for checks that need a CPU
-	calls    *throttle.Slots // for calls of a custom Login
+	calls    *loginCalls     // of a custom Login
 	warnings *throttle.Warnings
 }
 
-// maxLoginCalls is so high that a few calls that hang delay no other login. It still protects the Login's database.
-const maxLoginCalls = 64
-
 func (checks *loginChecks) slotsFor(how effort) *throttle.Slots {
 	if how == slowCall {
-		return checks.calls
+		return checks.calls.slots
 	}
 	return checks.slots
 }
@@ -72,12 +69,12 @@ func (checks *loginChecks) checkInTurn(l *logins, creds *Credentials, how effort
 			return nil, err
 		}
 	}
-	return checks.check(l, creds, slot)
+	return checks.check(l, creds, how, slot)
 }
 
 // check authenticates a client with creds, and then frees its slot. slot is nil for a password
 // that is known to be wrong: refusing it needs no CPU time, but waits for refusalDelay.
-func (checks *loginChecks) check(l *logins, creds *Credentials, slot *throttle.Slot) (*User, error) {
+func (checks *loginChecks) check(l *logins, creds *Credentials, how effort, slot *throttle.Slot) (u *User, err error) {
 	if slot == nil {
 		select {
 		case <-time.After(refusalDelay):
@@ -85,7 +82,12 @@ func (checks *loginChecks) check(l *logins, creds *Credentials, slot *throttle.S
 		}
 		return l.authenticate(checks.lifetime, creds)
 	}
-	u, err := l.authenticate(checks.lifetime, creds)
+	authenticate := func() { u, err = l.authenticate(checks.lifetime, creds) }
+	if how == slowCall {
+		checks.calls.run(authenticate)
+	} else {
+		authenticate()
+	}
 	slot.End(err != nil)
 	if err != nil && l.isForLogin(creds) && isSlow(l.decoy) {
 		checks.compareDecoy(l, creds)

@@ -89,7 +89,7 @@ const (
 	slowHash                 // comparing a password with a hash
 	slowLast                 // like slowHash, but the client will probably fail: it must wait for the others
 	slowOther                // a custom Proof, or the JWTs of an operator
-	slowCall                 // a custom Login, which mostly waits for something else than the CPU
+	slowCall                 // a custom Login, which may wait for a database, or compare a hash
 	knownWrong               // none: the password was checked before, and is wrong
 )
 
