@@ -123,7 +123,7 @@ func (u *accountUsage) correct() {
 func (u *accountUsage) warnOfLimit(stream string, err error) {
 	if all := u.all; all.lastWarned == 0 || u.clock.Now-all.lastWarned >= int64(10*time.Second) {
 		all.lastWarned = u.clock.Now
-		u.warn("a limit for streams is reached: new messages are refused. Purge or delete streams, or raise the limit", "error", err, "stream", stream, "account", u.accountName)
+		u.warn("a limit for streams is reached: new messages are refused. Raise the limit, or purge or delete streams other than work queues", "error", err, "stream", stream, "account", u.accountName)
 	}
 }
 
