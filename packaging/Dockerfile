@@ -3,8 +3,10 @@
 #	docker build -f packaging/Dockerfile -t vigil:local dist
 #	docker run -p 4222:4222 vigil:local
 FROM scratch
+# Only BuildKit sets TARGETARCH. With another builder on arm64, add --build-arg TARGETARCH=arm64.
+# The default is not in ARG, because there it would override BuildKit's value.
 ARG TARGETARCH
-COPY linux_${TARGETARCH}/vigil /usr/bin/vigil
+COPY linux_${TARGETARCH:-amd64}/vigil /usr/bin/vigil
 # The public CAs. Go always reads /etc/ssl/certs, so SSL_CERT_FILE could not replace a file there.
 COPY image/cert.pem /etc/ssl/cert.pem
 # Docker gives a new volume at /data the owner and mode of this empty directory.
