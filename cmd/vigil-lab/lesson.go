@@ -139,6 +139,7 @@ about the second and later clients begin with the client's number.`,
 			if err != nil {
 				return fmt.Errorf("%w; choose another port with --port, or 0 for any free one", err)
 			}
+			cli.OutliveLogReader()
 			fmt.Printf("listening on %v\n", l.Addr())
 			server.Say = func(client int, text string) {
 				if client > 1 {

@@ -12,6 +12,14 @@ import (
 // the process, and to its group.
 const sameSignalWithin = 250 * time.Millisecond
 
+// OutliveLogReader keeps the process running if the reader of its standard output or error has ended. Writes there then
+// return an error, and the caller must ignore it. Each command that serves others calls this before its first output.
+// A command that only prints must not call it, so that "vigil sub | head" ends.
+func OutliveLogReader() {
+	// The programs that the command starts would inherit signal.Ignore. The channel needs no reader.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+}
+
 // untilFirstSignal returns a context that SIGINT or SIGTERM cancels. A second signal ends the process.
 func untilFirstSignal() (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -16,7 +16,6 @@ func brokerSignals() (lameDuck, reload, reopen <-chan os.Signal, stop func()) {
 	signal.Notify(d, syscall.SIGUSR2)
 	signal.Notify(r, syscall.SIGHUP)
 	signal.Notify(o, syscall.SIGUSR1)
-	signal.Ignore(syscall.SIGPIPE) // otherwise a warning would end the broker if the reader of standard error has exited
 	return d, r, o, func() {
 		signal.Stop(d)
 		signal.Stop(r)

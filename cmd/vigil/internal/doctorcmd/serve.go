@@ -85,6 +85,7 @@ func (f *doctorFlags) registerServe(cmd *cobra.Command) {
 
 // serve serves the page until the command is interrupted.
 func (f *doctorFlags) serve(cmd *cobra.Command, address string) error {
+	cli.OutliveLogReader()
 	addr, err := pageAddress(address)
 	if err != nil {
 		return err

@@ -88,6 +88,7 @@ In a Unix shell:
 // run answers requests to pattern until --count is reached or ctx is done. args has DATA, if the user
 // gave it.
 func (f *replyFlags) run(ctx context.Context, pattern string, args []string) error {
+	cli.OutliveLogReader()
 	if err := subject.CheckPattern(pattern); err != nil {
 		return &cli.UsageError{Err: err}
 	}

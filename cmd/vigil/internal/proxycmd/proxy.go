@@ -91,6 +91,7 @@ func pausedWaitOf(cmd *cobra.Command) time.Duration {
 }
 
 func (f *proxyFlags) run(cmd *cobra.Command) error {
+	cli.OutliveLogReader()
 	// These are no errors: other software may set variables with the prefix.
 	for _, warning := range cli.VariableWarnings(cmd, variablePrefix, os.Environ()) {
 		f.PrintNote(time.Now(), printable(warning))
