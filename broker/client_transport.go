@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"time"
@@ -34,10 +35,13 @@ func (c *client) SendInfo(afterHandshake bool) {
 func (c *client) WakeAt(at time.Time) { c.Watch.WakeAt(at) }
 
 func (c *client) Negotiated(err error) {
-	if err == nil {
+	switch {
+	case err == nil:
 		c.Watch.Heard()
 		c.startChecks()
-	} else {
+	case errors.Is(err, transport.ErrPortCheck):
+		c.setReason(closing.ReadReason(err)) // as without TLS
+	default:
 		c.setReason(closing.TLSFailed)
 		c.logTLSFailure(err)
 	}
@@ -49,7 +53,7 @@ func (c *client) CleanUpSoon() { c.cleanUpSoon(nil) }
 func (c *client) mayUseTLS(s *settings) bool { return s.cfg.TLS != nil && c.connType == TypeStandard }
 
 // logTLSFailure logs a warning, unless there were too many. If the client has only
-// disconnected, as the health check of a load balancer does, the record has the level Info.
+// disconnected during the handshake, the record has the level Info.
 func (c *client) logTLSFailure(err error) {
 	b, level := c.broker, slog.LevelInfo
 	if !transport.IsDisconnect(err) {

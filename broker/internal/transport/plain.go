@@ -173,7 +173,7 @@ func (t *Plain) Negotiate(policy *TLSPolicy) error {
 			if err == nil {
 				first = int(b)
 			} else if !errors.Is(err, os.ErrDeadlineExceeded) {
-				return err
+				return portCheck(err)
 			}
 		case stepHandshake:
 			if err := policy.countHandshake(); err != nil {

@@ -22,6 +22,13 @@ func IsDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errno.IsReset(err) || errors.Is(err, net.ErrClosed)
 }
 
+// ErrPortCheck means that a connection has ended before its first byte, as that of a load balancer's check does.
+// The broker has refused nothing then. A client that rejects the certificate has sent bytes, even if it sends no alert.
+var ErrPortCheck = errors.New("the connection ended before its first byte")
+
+// portCheck returns ErrPortCheck with the error of the first read.
+func portCheck(cause error) error { return fmt.Errorf("%w: %w", ErrPortCheck, cause) }
+
 // tlsHandshake is the first byte that a TLS client sends. No NATS operation begins with
 // it.
 const tlsHandshake = 0x16
@@ -57,11 +64,16 @@ func (p *TLSPolicy) countHandshake() error {
 
 // AcceptTLS runs the server's handshake on a connection that must use TLS, and returns the encrypted connection.
 func AcceptTLS(conn net.Conn, policy *TLSPolicy) (net.Conn, *tls.ConnectionState, error) {
+	s := &securableConn{Conn: conn}
+	deadline := time.Now().Add(policy.Timeout)
+	// A port check must not count for MaxRate, or take a slot.
+	if _, err := s.peek(deadline); err != nil {
+		return nil, nil, fmt.Errorf("TLS handshake: %w", err)
+	}
 	if err := policy.countHandshake(); err != nil {
 		return nil, nil, err
 	}
-	s := &securableConn{Conn: conn}
-	if err := s.handshake(policy, time.Now().Add(policy.Timeout)); err != nil {
+	if err := s.handshake(policy, deadline); err != nil {
 		return nil, nil, fmt.Errorf("TLS handshake: %w", err)
 	}
 	state := s.tlsState()

@@ -97,8 +97,8 @@ func (t *polledTLS) turn(events uint32) (left uint32) {
 		return t.turnInHandshake(events)
 	}
 	first, whole, err := t.socket.peek()
-	if err != nil {
-		return t.fail(err)
+	if err != nil { // no byte has arrived: Linux keeps unread data even after a reset
+		return t.fail(portCheck(err))
 	}
 	for n := t.negotiation; ; {
 		now := time.Now()
