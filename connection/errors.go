@@ -263,15 +263,21 @@ type UnsentError struct {
 	Unconfirmed Tally  // sent, and not confirmed: the broker may have got them
 	Client      string // the client that returned the error: "subscriber" or "publisher"
 	Err         error  // why Drain did not wait for them, such as the end of its context; nil for Close
+	Outage      string // for people: how long there was no connection when Drain timed out, and why; else empty
 }
 
 // Error returns both numbers, and the reason if there is one.
 func (e *UnsentError) Error() string {
 	text := fmt.Sprintf("close: %v not sent, %v not confirmed", e.Queued, e.Unconfirmed)
 	if e.Err != nil {
-		return clienterr.Doing(e.Client, text, e.Err).Error()
+		text = clienterr.Doing(e.Client, text, e.Err).Error()
+	} else {
+		text = clienterr.AddName(e.Client, text)
 	}
-	return clienterr.AddName(e.Client, text)
+	if e.Outage != "" {
+		text += "; " + e.Outage
+	}
+	return text
 }
 
 // Unwrap returns Err.

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"vigil/connection"
+	"vigil/internal/humantime"
 )
 
 // contextError returns the cause of ctx as an error that also matches ctx.Err(). Programs compare errors with
@@ -54,6 +56,31 @@ func (e Errors) addName(err error) error {
 		return err
 	}
 	return fmt.Errorf("%s: %w", e.Client, err)
+}
+
+// DescribeOutage returns a text such as "no connection for 5.00 s (connection refused)" if err is from the deadline of a
+// context, and there is no connection. Otherwise it returns "".
+func (co *core) DescribeOutage(err error) string {
+	co.mu.Lock()
+	isAway, since, cause := !co.established() && !co.closing, co.status.Since, co.lastFailure
+	co.mu.Unlock()
+	if !isAway || !errors.Is(err, context.DeadlineExceeded) {
+		return ""
+	}
+	text := "no connection for " + humantime.Text(time.Since(since))
+	if cause != nil {
+		text += " (" + cause.Error() + ")"
+	}
+	return text
+}
+
+// AddOutage appends the text of DescribeOutage to err. It does not wrap the cause, so errors.Is and errors.As do not find
+// it. Do not use it where a call returns only the error of its context: programs compare that with ==.
+func (co *core) AddOutage(err error) error {
+	if outage := co.DescribeOutage(err); outage != "" {
+		return fmt.Errorf("%w; %s", err, outage)
+	}
+	return err
 }
 
 // errOverdue is the cause of a context that ended because an attempt took too long.

@@ -59,6 +59,7 @@ func (cl *Client) endUse(c *conn, loss *connection.Loss) {
 	now := time.Now()
 	cl.dialer.recordReplaced(c)
 	cl.status.Loss, cl.status.LastHeard, cl.status.RTT = loss, c.LastHeard(), c.tracker.pongs.RTT
+	cl.lastFailure = loss
 	if !cl.closing {
 		cl.counters.losses.Add(1)
 		cl.setState(connection.StateReconnecting, now)
