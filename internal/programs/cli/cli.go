@@ -188,7 +188,7 @@ func Run(root *cobra.Command) int {
 	}
 	switch {
 	case !started || errors.As(err, &usage):
-		return printError(cmd, usageStatusOf(cmd), text+" (see '"+cmd.CommandPath()+" --help')")
+		return printError(cmd, usageStatusOf(cmd), text+quotesHint(err)+" (see '"+cmd.CommandPath()+" --help')")
 	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
 		return printError(cmd, Interrupted, "interrupted")
 	case status != nil:

@@ -127,8 +127,8 @@ func leading(text, characters string) string {
 // flagError returns the error for an invalid flag: one line with an example of a valid value, or with similar flags.
 func flagError(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
-		if names := similarFlags(cmd, unknown.GetSpecifiedName()); len(names) > 0 {
-			return fmt.Errorf("%w; did you mean %s?", err, strings.Join(names, " or "))
+		if hint := flagHint(cmd, unknown); hint != "" {
+			return fmt.Errorf("%w; %s", err, hint)
 		}
 	}
 	wrong, ok := errors.AsType[*pflag.InvalidValueError](err)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,8 +9,47 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"vigil/internal/subject"
 	"vigil/internal/typo"
 )
+
+// hintPrefix begins the keys of the annotations that AddHint stores.
+const hintPrefix = "vigil hint for "
+
+// AddHint sets the advice in the error for unknown subcommands or flags of cmd. Write a flag with its dashes.
+func AddHint(cmd *cobra.Command, hint string, unknown ...string) {
+	for _, word := range unknown {
+		annotate(cmd, hintPrefix+word, hint)
+	}
+}
+
+// flagHint returns the advice for an unknown flag, or "".
+func flagHint(cmd *cobra.Command, unknown *pflag.NotExistError) string {
+	typed := "--" + unknown.GetSpecifiedName()
+	if letters := unknown.GetSpecifiedShortnames(); letters != "" {
+		typed = "-" + letters
+	}
+	if hint := cmd.Annotations[hintPrefix+typed]; hint != "" {
+		return hint
+	}
+	names := similarFlags(cmd, unknown.GetSpecifiedName())
+	if (typed == "--js" || typed == "-js") && cmd.Flags().Lookup("jetstream") != nil { // its name in nats-server
+		names = []string{"--jetstream"}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "did you mean " + strings.Join(names, " or ") + "?"
+}
+
+// quotesHint returns advice to append if err is about a subject that ends with a dot. A shell takes the > of orders.> for a
+// redirection, and passes only the rest.
+func quotesHint(err error) string {
+	if bad, ok := errors.AsType[*subject.Error](err); ok && strings.HasSuffix(bad.Subject, ".") {
+		return fmt.Sprintf("; if you typed %q, put quotes around it: a shell takes > for a redirection", bad.Subject+">")
+	}
+	return ""
+}
 
 // unknownCommand returns the text of an error if the first argument of cmd should be a subcommand, otherwise "". This
 // error replaces one about a flag: after a mistyped command, all of its flags are unknown, too.
@@ -19,6 +59,9 @@ func unknownCommand(cmd *cobra.Command) string {
 		return ""
 	}
 	text := fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath())
+	if hint := cmd.Annotations[hintPrefix+args[0]]; hint != "" {
+		return text + "; " + hint
+	}
 	if names := similarCommands(cmd, args[0]); len(names) > 0 {
 		text += "; did you mean " + strings.Join(names, " or ") + "?"
 	}

@@ -38,6 +38,7 @@ A context with jetstream_api_prefix is refused.`,
 		},
 	}
 	cmd.AddCommand(addCommand(), listCommand(), infoCommand(), removeCommand())
+	cli.AddHint(cmd, "use the nats tool for that", "purge", "edit", "update", "copy", "seal", "backup", "restore", "view", "get", "rmm", "report", "subjects")
 	return cmd
 }
 
