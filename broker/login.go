@@ -252,9 +252,9 @@ type Authenticator = Proof
 // A Login authenticates clients that are not in Config.Users, for example by their JWT.
 // Up to 64 calls run at once, so a slow one delays only its own client, which has Config.AuthTimeout.
 //
-// On Linux, only as many calls run at once as the CPUs can finish in half a second. So a
+// On Linux, only as many calls use the CPUs at once as these can finish in 0.25 s. So a
 // crowd gets in even if the Login compares hashes. The broker measures the CPU time of
-// recent calls for that, and the first call runs alone for up to half a second.
+// recent calls for that. The first call runs alone, until it ends or has waited for 0.25 s.
 //
 // A Login that hashes should still compare at most one hash for each CPU at a time, and
 // remember the passwords that were right. It must set that limit on other systems, and if

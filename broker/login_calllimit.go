@@ -8,44 +8,46 @@ import "time"
 // the calls for a crowd would share the CPUs, and all would end after their clients' timeout.
 type callLimit struct {
 	cpus    int
-	isKnown bool          // the first call has ended, or is overdue
+	isKnown bool          // the first call has ended, or is idle
 	cpuTime time.Duration // of a recent call
-	overdue int           // running calls that probably hang, and so need no CPU
+	idle    int           // running calls that have stopped to use the CPU, for example because a query hangs
 }
 
 const (
 	// maxLoginCalls is so high that a few calls that hang delay no other login. It still protects the Login's database.
 	maxLoginCalls = 64
-	// callBudget is a quarter of the 2 s that NATS clients wait, so the work for clients that have just left is small.
-	callBudget = 500 * time.Millisecond
+	// callBudget is an eighth of the 2 s that NATS clients wait, because a container may get only a part of its CPUs.
+	callBudget = 250 * time.Millisecond
+	// minCallWork is the CPU time between two checks below which a call is idle.
+	minCallWork = time.Millisecond
 )
 
 func (l *callLimit) calls() int {
 	if !l.isKnown {
 		return 1
 	}
-	fitting := time.Duration(l.cpus) * callBudget / max(l.cpuTime, time.Millisecond)
-	return min(max(int(fitting), 2)+l.overdue, maxLoginCalls)
+	fitting := time.Duration(l.cpus) * callBudget / max(l.cpuTime, minCallWork)
+	return min(int(fitting)+1+l.idle, maxLoginCalls) // one more call may be in a short query
 }
 
-// overdueAfter returns the time after which a call that begins now is overdue. All others wait for the first call.
-func (l *callLimit) overdueAfter() time.Duration {
+// checkAfter returns the time until the next check whether a call is idle. All others wait for the first call.
+func (l *callLimit) checkAfter() time.Duration {
 	if !l.isKnown {
 		return callBudget
 	}
-	return 4 * callBudget
+	return time.Second // in this time, each of maxLoginCalls gets a turn on a CPU
 }
 
-func (l *callLimit) recordOverdue() {
+func (l *callLimit) recordIdle() {
 	l.isKnown = true
-	l.overdue++
+	l.idle++
 }
 
 // recordEnd lets cpuTime rise at once, and fall slowly: a Login may refuse an unknown name without comparing a hash.
-func (l *callLimit) recordEnd(cpuTime time.Duration, wasOverdue bool) {
+func (l *callLimit) recordEnd(cpuTime time.Duration, wasIdle bool) {
 	l.isKnown = true
 	l.cpuTime = max(cpuTime, l.cpuTime-l.cpuTime/8)
-	if wasOverdue {
-		l.overdue--
+	if wasIdle {
+		l.idle--
 	}
 }

@@ -13,9 +13,9 @@ import (
 // loginCalls has the slots for the calls of a custom Login. It measures each call, and adjusts their number.
 type loginCalls struct {
 	// Fixed after construction.
-	slots      *throttle.Slots
-	log        *slog.Logger
-	threadTime func() (time.Duration, error)
+	slots    *throttle.Slots
+	log      *slog.Logger
+	newClock func() (cpuClock, error) // as newThreadClock
 
 	warnOnce sync.Once
 
@@ -23,45 +23,73 @@ type loginCalls struct {
 	limit callLimit // guarded by mu
 }
 
-// newLoginCalls returns maxLoginCalls slots for good if threadTime fails.
-func newLoginCalls(log *slog.Logger, cpus int, threadTime func() (time.Duration, error)) *loginCalls {
-	_, err := threadTime()
+// cpuClock returns the CPU time that a thread has used since the clock was made. Any goroutine may call it.
+type cpuClock func() time.Duration
+
+// errNoThreadClock is the error of newThreadClock on systems other than Linux.
+var errNoThreadClock = errors.New("this system does not report the CPU time of a thread")
+
+// newLoginCalls returns maxLoginCalls slots for good if newClock fails.
+func newLoginCalls(log *slog.Logger, cpus int, newClock func() (cpuClock, error)) *loginCalls {
+	_, err := newClock()
 	limit := callLimit{cpus: cpus, isKnown: err != nil}
-	return &loginCalls{slots: throttle.NewSlots(limit.calls(), throttle.OldestFirst), log: log, threadTime: threadTime, limit: limit}
+	slots := throttle.NewSlots(limit.calls(), throttle.OldestFirst)
+	return &loginCalls{slots: slots, log: log, newClock: newClock, limit: limit}
+}
+
+// runningCall is a call in progress. loginCalls.mu guards it.
+type runningCall struct {
+	clock            cpuClock
+	timer            *time.Timer
+	checked          time.Duration // the clock at the last check
+	isIdle, hasEnded bool
 }
 
 // run makes a call that has a slot.
 func (c *loginCalls) run(call func()) {
-	c.mu.Lock()
-	wait := c.limit.overdueAfter()
-	c.mu.Unlock()
-	timer := time.AfterFunc(wait, func() { c.update((*callLimit).recordOverdue) })
-	used := c.measure(call)
-	wasOverdue := !timer.Stop()
-	c.update(func(l *callLimit) { l.recordEnd(used, wasOverdue) })
-}
-
-// measure makes a call, and returns the CPU time of its goroutine. That is 0 if the system does not report it.
-func (c *loginCalls) measure(call func()) time.Duration {
-	runtime.LockOSThread()
+	runtime.LockOSThread() // the clock is that of a thread
 	defer runtime.UnlockOSThread()
-	before, err := c.threadTime()
-	if err != nil && !errors.Is(err, errNoThreadTime) {
-		c.warnOnce.Do(func() {
-			c.log.Warn("cannot measure the CPU time of Config.Login: if it compares hashes, it must limit its own calls", "error", err)
-		})
+	clock, err := c.newClock()
+	if err != nil {
+		c.warnOnce.Do(func() { c.warn(err) })
+		call()
+		return
 	}
+	r := &runningCall{clock: clock}
+	c.update(func(l *callLimit) { r.timer = time.AfterFunc(l.checkAfter(), func() { c.update(r.check) }) })
 	call()
-	after, _ := c.threadTime()
-	return after - before
+	c.update(r.end)
 }
 
-// errNoThreadTime is the error of threadTime on systems other than Linux.
-var errNoThreadTime = errors.New("this system does not report the CPU time of a thread")
+func (r *runningCall) check(l *callLimit) {
+	if r.hasEnded {
+		return
+	}
+	used := r.clock()
+	if used-r.checked < minCallWork {
+		r.isIdle = true
+		l.recordIdle()
+		return
+	}
+	r.checked = used
+	r.timer.Reset(l.checkAfter())
+}
+
+func (r *runningCall) end(l *callLimit) {
+	r.hasEnded = true
+	r.timer.Stop()
+	l.recordEnd(r.clock(), r.isIdle)
+}
 
 func (c *loginCalls) update(change func(*callLimit)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change(&c.limit)
 	c.slots.Resize(c.limit.calls())
+}
+
+func (c *loginCalls) warn(err error) {
+	if !errors.Is(err, errNoThreadClock) {
+		c.log.Warn("cannot measure the CPU time of Config.Login: if it compares hashes, it must limit its own calls", "error", err)
+	}
 }

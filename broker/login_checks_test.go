@@ -38,8 +38,6 @@ func (costlyHash) Proves(c *Credentials) bool {
 	return c.Password == "right"
 }
 
-func (l *callLimit) recordQuickCall() { l.recordEnd(0, false) }
-
 func TestLimitsOfLogins(t *testing.T) {
 	const delay = 500 * time.Millisecond // after refusals
 	hashed := []User{{Name: "user 0", Proof: costlyHash{}}, {Name: "user 1", Proof: costlyHash{}}}
@@ -61,7 +59,8 @@ func TestLimitsOfLogins(t *testing.T) {
 			c.cfg.AuthTimeout = time.Hour
 			b := newBroker(c.cfg.WithDefaults(), explicitFields{})
 			b.logins.slots = throttle.NewSlots(1, throttle.OldestFirst) // as with two CPUs
-			b.logins.calls.update((*callLimit).recordQuickCall)
+			b.logins.calls = newLoginCalls(b.log, 2, newStoppedClock)
+			b.logins.calls.run(func() {}) // the first call runs alone
 			l, begun := b.settings.Load().logins, time.Now()
 			var clients sync.WaitGroup
 			for n := range c.clients {

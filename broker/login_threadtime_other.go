@@ -1,7 +1,0 @@
-//go:build !linux
-
-package broker
-
-import "time"
-
-func threadTime() (time.Duration, error) { return 0, errNoThreadTime }
