@@ -10,7 +10,7 @@ type callLimit struct {
 	cpus    int
 	isKnown bool          // the first call has ended, or is idle
 	cpuTime time.Duration // of a recent call
-	idle    int           // running calls that have stopped to use the CPU, for example because a query hangs
+	idle    int           // running calls that no longer use the CPU, for example because a query hangs
 }
 
 const (

@@ -29,7 +29,7 @@ type cpuClock func() time.Duration
 // errNoThreadClock is the error of newThreadClock on systems other than Linux.
 var errNoThreadClock = errors.New("this system does not report the CPU time of a thread")
 
-// newLoginCalls returns maxLoginCalls slots for good if newClock fails.
+// newLoginCalls uses the fixed limit maxLoginCalls if newClock fails.
 func newLoginCalls(log *slog.Logger, cpus int, newClock func() (cpuClock, error)) *loginCalls {
 	_, err := newClock()
 	limit := callLimit{cpus: cpus, isKnown: err != nil}
