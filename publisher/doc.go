@@ -13,7 +13,7 @@
 //	_, err = pub.Store(ctx, "orders.new", []byte("3 apples"))
 //
 // Give ctx a deadline, because these calls try again during an outage. If they time out without a connection, the text of
-// the error has the duration and the latest cause of the outage. Publish, Flush and Repeat return only ctx.Err(), which can be
+// the error has the duration and the latest cause of the outage. Publish and Flush return only ctx.Err(), which can be
 // compared with ==; [Publisher.Status] shows the outage.
 //
 // To receive messages, use package subscriber. [From] returns a Publisher that sends on the connection of a subscriber.
