@@ -168,8 +168,10 @@ func (p *Poller) epollCtl(op, fd int, events uint32) error {
 }
 
 // remove must be called before fd is closed, because a new connection may then get the same
-// number.
+// number. Closing alone would not do: epoll_wait holds a socket while it checks it. If the descriptor is closed
+// in that moment, the kernel sends the FIN only when epoll_wait returns. In an idle broker, that may be never.
 func (p *Poller) remove(fd int) {
+	_ = p.epollCtl(syscall.EPOLL_CTL_DEL, fd, 0) // fails if the socket was never watched
 	p.mu.Lock()
 	if fd < len(p.tasks) {
 		p.tasks[fd] = nil
