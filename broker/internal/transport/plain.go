@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -23,6 +24,8 @@ type Plain struct {
 	size int
 	// interrupt is used up by Interrupt or by Drain, so that a later Interrupt cannot end Drain.
 	interrupt sync.Once
+	// interrupted is set by Interrupt. The deadline does not stop a read that has just checked it.
+	interrupted atomic.Bool
 }
 
 // NewPlain returns the connection of owner. If mayUseTLS is set, the caller must call Negotiate.
@@ -79,6 +82,9 @@ func (t *Plain) ReadLoop(in *mem.Input, handle HandleRead) {
 func (t *Plain) read(in *mem.Input) (int, error) {
 	space := in.Space(max(t.size, mem.MinBuffer))
 	n, err := t.conn.Read(space)
+	if t.interrupted.Load() {
+		return 0, os.ErrDeadlineExceeded
+	}
 	switch {
 	case n == len(space):
 		t.size = min(4*n, mem.ReadBuffer)
@@ -95,6 +101,7 @@ func (t *Plain) TryWrite([]byte) (int, error) { return 0, nil }
 
 // Interrupt sets a deadline in the past, so that a read in progress fails.
 func (t *Plain) Interrupt() {
+	t.interrupted.Store(true)
 	t.interrupt.Do(func() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) })
 }
 

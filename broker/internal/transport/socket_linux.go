@@ -27,7 +27,7 @@ type Socket struct {
 	// draining is set while Drain waits.
 	draining atomic.Pointer[drain]
 
-	// interrupted is set by Interrupt: tryRead then returns an error.
+	// interrupted is set by Interrupt: ReadOnce then reports an error.
 	interrupted atomic.Bool
 
 	// Used only in the client's worker turns.
@@ -71,9 +71,6 @@ func (s *Socket) Interrupt() {
 // tryRead reads once, without waiting, into the read buffer. It returns 0 and no error if
 // no data has arrived.
 func (s *Socket) tryRead(in *mem.Input) (int, error) {
-	if s.interrupted.Load() {
-		return 0, os.ErrDeadlineExceeded
-	}
 	if s.tls != nil && s.tls.conn.Load() != nil {
 		return s.tls.tryRead(in)
 	}
@@ -196,6 +193,9 @@ func (s *Socket) BeginTurn(events uint32) (left uint32, mayRead bool) {
 // stopped is true, handle has ended the reading.
 func (s *Socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left uint32, stopped bool) {
 	n, err := s.tryRead(in)
+	if s.interrupted.Load() { // checked after the read, which can return data that has arrived after Interrupt
+		n, err = 0, os.ErrDeadlineExceeded
+	}
 	stopped = handle(n, err)
 	if stopped {
 		s.StopReading()
