@@ -8,6 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"vigil/internal/testsupport/testenv"
 )
 
 // The configuration is reloaded again and again while messages are published. Clients that are
@@ -94,4 +97,44 @@ func TestReloadLowersSubscriptions(t *testing.T) {
 	}
 	awaitCount(t, b, 1)
 	rawFlush(t, few, "")
+}
+
+// lateReadListener accepts connections whose reads ignore their deadline, like a read loop that gets no CPU.
+type lateReadListener struct{ net.Listener }
+
+type lateReadConn struct{ net.Conn }
+
+func (l lateReadListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return lateReadConn{conn}, err
+}
+
+func (lateReadConn) SetReadDeadline(time.Time) error { return nil }
+
+// When Reload has returned, a client that has lost its login can neither receive nor publish.
+func TestReloadCutsOffAtOnce(t *testing.T) {
+	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	cfg := Config{Listener: lateReadListener{l}, Users: []User{{Name: "revoked", Proof: Password("a")}, {Name: "kept", Proof: Password("a")}}}
+	b := startTest(t, cfg)
+	subscribe := func(user string) net.Conn {
+		conn := testenv.MustGet[net.Conn](t)(net.Dial("tcp", l.Addr().String()))
+		t.Cleanup(func() { conn.Close() })
+		testenv.Must(t, conn.SetDeadline(time.Now().Add(testPatience)))
+		rawFlush(t, conn, `CONNECT {"verbose":false,"echo":false,"pass":"a","user":"`+user+"\"}\r\nSUB news 1\r\n")
+		return conn
+	}
+	revoked, kept := subscribe("revoked"), subscribe("kept")
+	cfg = b.settings.Load().cfg
+	cfg.Users = []User{{Name: "revoked", Proof: Password("b")}, {Name: "kept", Proof: Password("a")}}
+	testenv.Must(t, b.Reload(cfg))
+
+	rawFlush(t, kept, "PUB news 0\r\n\r\n")
+	testenv.MustGet[int](t)(io.WriteString(revoked, "PUB news 0\r\n\r\nPING\r\n"))
+	if got, err := io.ReadAll(revoked); err != nil || string(got) != "-ERR 'Authorization Violation'\r\n" {
+		t.Errorf("the revoked client gets %q (error %v)", got, err)
+	}
+	testenv.MustGet[int](t)(io.WriteString(kept, "PING\r\n"))
+	if got, err := bufio.NewReader(kept).ReadString('\n'); got != "PONG\r\n" {
+		t.Errorf("the other client gets %q (error %v)", got, err)
+	}
 }

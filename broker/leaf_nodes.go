@@ -76,6 +76,7 @@ func (ls *leaves) reauthorize(s *settings) {
 	for _, n := range nodes {
 		if !n.allowedBy(s) {
 			n.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
+			n.Out.Seal() // its read loop removes its subscriptions only later
 		}
 	}
 }

@@ -167,9 +167,9 @@ func (p *Poller) epollCtl(op, fd int, events uint32) error {
 	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(p.epoll, op, fd, &ev))
 }
 
-// remove must be called before fd is closed, because a new connection may then get the same
-// number. Closing alone would not do: epoll_wait holds a socket while it checks it. If the descriptor is closed
-// in that moment, the kernel sends the FIN only when epoll_wait returns. In an idle broker, that may be never.
+// remove stops watching fd. It must be called before fd is closed, because a new connection may then get the same
+// number. Also, epoll_wait holds a watched socket while it checks it. After a close in that moment, the kernel
+// sends the FIN only when epoll_wait returns. In an idle broker, that may be never.
 func (p *Poller) remove(fd int) {
 	_ = p.epollCtl(syscall.EPOLL_CTL_DEL, fd, 0) // fails if the socket was never watched
 	p.mu.Lock()

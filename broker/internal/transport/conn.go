@@ -16,8 +16,8 @@ import (
 type Conn interface {
 	outbox.Conn
 
-	// Interrupt ends the reading, as if the client had closed its side. The owner gets no data that arrives afterwards,
-	// not even from a read in progress: a client whose login was revoked must not publish again. It does not end Drain.
+	// Interrupt ends the reading with os.ErrDeadlineExceeded. The owner gets no more data, not even from a read in
+	// progress: a client whose login was revoked must not publish again. Interrupt does not end Drain.
 	Interrupt()
 	// Drain reads and discards data until the client has closed its side, until the
 	// deadline, or until it has read more than maxBytes. It is called after the last regular read. Close ends it.

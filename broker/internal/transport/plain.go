@@ -24,7 +24,7 @@ type Plain struct {
 	size int
 	// interrupt is used up by Interrupt or by Drain, so that a later Interrupt cannot end Drain.
 	interrupt sync.Once
-	// interrupted is set by Interrupt. The deadline does not stop a read that has just checked it.
+	// interrupted is set by Interrupt. A read that has just begun can miss the new deadline.
 	interrupted atomic.Bool
 }
 

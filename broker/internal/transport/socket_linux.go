@@ -71,6 +71,9 @@ func (s *Socket) Interrupt() {
 // tryRead reads once, without waiting, into the read buffer. It returns 0 and no error if
 // no data has arrived.
 func (s *Socket) tryRead(in *mem.Input) (int, error) {
+	if s.interrupted.Load() { // the answer to a WebSocket's close frame would overtake the last output
+		return 0, os.ErrDeadlineExceeded
+	}
 	if s.tls != nil && s.tls.conn.Load() != nil {
 		return s.tls.tryRead(in)
 	}
@@ -193,7 +196,7 @@ func (s *Socket) BeginTurn(events uint32) (left uint32, mayRead bool) {
 // stopped is true, handle has ended the reading.
 func (s *Socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left uint32, stopped bool) {
 	n, err := s.tryRead(in)
-	if s.interrupted.Load() { // checked after the read, which can return data that has arrived after Interrupt
+	if s.interrupted.Load() { // the data may have arrived after an Interrupt during the read
 		n, err = 0, os.ErrDeadlineExceeded
 	}
 	stopped = handle(n, err)
