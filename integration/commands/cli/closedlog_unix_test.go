@@ -111,7 +111,7 @@ func TestReplyOutlivesItsLog(t *testing.T) {
 	t.Parallel()
 	b := runBroker(t, "-p", "-1")
 	const script = `[ "$NATS_REQUEST_BODY" = fail ] && exit 1; sh -c 'kill -s PIPE $$; printf survived'; printf done`
-	p := startUnread(t, program(t), "reply", "-s", b.url, "work", "--command", script)
+	p := startUnread(t, program(t), "reply", "-s", b.url, "work", "--within", "relaxed", "--command", script)
 	nc, err := natsclient.Connect(b.url)
 	testenv.Must(t, err)
 	defer nc.Close()

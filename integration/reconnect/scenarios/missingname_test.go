@@ -109,13 +109,14 @@ func TestFreedAddressHasAnotherServer(t *testing.T) {
 
 				names.set(name, zone{code: tc.code, onQuery: func() { queries.Add(1) }})
 				vanish()
-				testenv.Eventually(t, "a lookup of the missing name", func() bool { return queries.Load() > 0 })
+				// Until a lookup has ended, the program may use the old address. One lookup has fewer queries, even with its repeats.
+				testenv.Eventually(t, "a finished lookup of the missing name", func() bool { return queries.Load() > 12 })
 				other := natsServer(t, old, func(*server.Options) {})
 				testenv.Eventually(t, "several more lookups", func() bool {
 					if hasProgram(t, other) {
 						t.Fatal("the program has logged in at the other system's server")
 					}
-					return queries.Load() > 20
+					return queries.Load() > 32
 				})
 
 				names.set(name, zone{ips: []netip.Addr{next.Addr()}})
