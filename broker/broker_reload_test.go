@@ -111,7 +111,8 @@ func (l lateReadListener) Accept() (net.Conn, error) {
 
 func (lateReadConn) SetReadDeadline(time.Time) error { return nil }
 
-// When Reload has returned, a client that has lost its login can neither receive nor publish.
+// When Reload has returned, a client that has lost its login can neither receive nor publish. The other members of its queue
+// group get its share.
 func TestReloadCutsOffAtOnce(t *testing.T) {
 	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	cfg := Config{Listener: lateReadListener{l}, Users: []User{{Name: "revoked", Proof: Password("a")}, {Name: "kept", Proof: Password("a")}}}
@@ -120,7 +121,7 @@ func TestReloadCutsOffAtOnce(t *testing.T) {
 		conn := testenv.MustGet[net.Conn](t)(net.Dial("tcp", l.Addr().String()))
 		t.Cleanup(func() { conn.Close() })
 		testenv.Must(t, conn.SetDeadline(time.Now().Add(testPatience)))
-		rawFlush(t, conn, `CONNECT {"verbose":false,"echo":false,"pass":"a","user":"`+user+"\"}\r\nSUB news 1\r\n")
+		rawFlush(t, conn, `CONNECT {"verbose":false,"pass":"a","user":"`+user+"\"}\r\nSUB news 1\r\nSUB jobs workers 2\r\n")
 		return conn
 	}
 	revoked, kept := subscribe("revoked"), subscribe("kept")
@@ -128,13 +129,29 @@ func TestReloadCutsOffAtOnce(t *testing.T) {
 	cfg.Users = []User{{Name: "revoked", Proof: Password("b")}, {Name: "kept", Proof: Password("a")}}
 	testenv.Must(t, b.Reload(cfg))
 
-	rawFlush(t, kept, "PUB news 0\r\n\r\n")
-	testenv.MustGet[int](t)(io.WriteString(revoked, "PUB news 0\r\n\r\nPING\r\n"))
-	if got, err := io.ReadAll(revoked); err != nil || string(got) != "-ERR 'Authorization Violation'\r\n" {
-		t.Errorf("the revoked client gets %q (error %v)", got, err)
+	const jobs = 30
+	testenv.MustGet[int](t)(io.WriteString(kept, "PUB news 0\r\n\r\n"+strings.Repeat("PUB jobs 0\r\n\r\n", jobs)))
+	if got := outputUpToPong(t, kept); strings.Count(got, "MSG jobs") != jobs {
+		t.Errorf("the other client gets %q, want %d jobs", got, jobs)
 	}
-	testenv.MustGet[int](t)(io.WriteString(kept, "PING\r\n"))
-	if got, err := bufio.NewReader(kept).ReadString('\n'); got != "PONG\r\n" {
-		t.Errorf("the other client gets %q (error %v)", got, err)
+	testenv.MustGet[int](t)(io.WriteString(revoked, "PUB news 0\r\n\r\nPING\r\n"))
+	got := string(testenv.MustGet[[]byte](t)(io.ReadAll(revoked)))
+	if strings.ReplaceAll(got, "PING\r\n", "") != "-ERR 'Authorization Violation'\r\n" {
+		t.Errorf("the revoked client gets %q", got)
+	}
+	if got := outputUpToPong(t, kept); strings.Contains(got, "MSG") {
+		t.Errorf("the other client gets %q from the revoked one", got)
+	}
+}
+
+// outputUpToPong sends a PING, and returns the broker's output before the PONG.
+func outputUpToPong(t *testing.T, conn net.Conn) (output string) {
+	testenv.MustGet[int](t)(io.WriteString(conn, "PING\r\n"))
+	for lines := bufio.NewReader(conn); ; {
+		line := testenv.MustGet[string](t)(lines.ReadString('\n'))
+		if line == "PONG\r\n" {
+			return output
+		}
+		output += line
 	}
 }

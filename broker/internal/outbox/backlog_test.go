@@ -76,11 +76,11 @@ func TestRunsCountTowardsMaxPending(t *testing.T) {
 	for range 10 {
 		share(&spool, "x", q)
 	}
-	if q.IsClosed() {
+	if q.RefusesOutput() {
 		t.Fatal("closed at the limit")
 	}
 	share(&spool, "x", q)
-	if !q.IsClosed() || <-q.ended != closing.SlowPending {
+	if !q.RefusesOutput() || <-q.ended != closing.SlowPending {
 		t.Error("not closed as a slow consumer above the limit")
 	}
 }

@@ -390,3 +390,21 @@ type discardConn struct{}
 
 func (discardConn) TryWrite(p []byte) (int, error) { return len(p), nil }
 func (discardConn) CallWritable(bool)              {}
+
+// A sealed outbox writes its queued output, and nothing else.
+func TestSeal(t *testing.T) {
+	bothForms(t, func(t *testing.T, calls bool) {
+		r := newOutboxRig(calls, 0, 1<<20)
+		r.put("before")
+		r.Seal()
+		r.put("after")
+		flushed := r.Finish()
+		r.Seal() // does not undo Finish
+		r.stream.allow(-1)
+		testenv.Await(t, "the end of the output", flushed)
+		r.writers.Wait()
+		if got := r.stream.text(); got != "before" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
