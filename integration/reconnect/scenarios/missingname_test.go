@@ -91,9 +91,10 @@ func TestFreedAddressHasAnotherServer(t *testing.T) {
 	t.Parallel()
 	for kind, connect := range drivers {
 		for answer, tc := range map[string]struct {
-			domain string
-			code   byte
-		}{"not found": {domain, notFound}, "SERVFAIL without a dot": {"", servFail}} {
+			domain    string
+			code      byte
+			perLookup int32 // the queries of one lookup, with its repeats
+		}{"not found": {domain, notFound, 4}, "SERVFAIL without a dot": {"", servFail, 12}} {
 			t.Run(kind+", "+answer, func(t *testing.T) {
 				t.Parallel()
 				port, name := freePort(t), label(t)+tc.domain
@@ -109,14 +110,14 @@ func TestFreedAddressHasAnotherServer(t *testing.T) {
 
 				names.set(name, zone{code: tc.code, onQuery: func() { queries.Add(1) }})
 				vanish()
-				// Until a lookup has ended, the program may use the old address. One lookup has fewer queries, even with its repeats.
-				testenv.Eventually(t, "a finished lookup of the missing name", func() bool { return queries.Load() > 12 })
+				// Until a lookup has ended, the program may use the old address. A longer wait would hide a fault of the guard.
+				testenv.Eventually(t, "a finished lookup of the missing name", func() bool { return queries.Load() > tc.perLookup })
 				other := natsServer(t, old, func(*server.Options) {})
 				testenv.Eventually(t, "several more lookups", func() bool {
 					if hasProgram(t, other) {
 						t.Fatal("the program has logged in at the other system's server")
 					}
-					return queries.Load() > 32
+					return queries.Load() > tc.perLookup+20
 				})
 
 				names.set(name, zone{ips: []netip.Addr{next.Addr()}})
