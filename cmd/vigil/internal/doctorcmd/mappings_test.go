@@ -30,13 +30,14 @@ func TestDoctorTracesWeights(t *testing.T) {
 
 func TestDoctorMappingsOfLeafNodes(t *testing.T) {
 	t.Parallel()
-	address := fmt.Sprint("127.0.0.1:", testenv.Port(t))
-	hub := startServer(t, "hub", fmt.Sprintf("leafnodes {listen: %q}", address)+accounts("", "mappings: {down: lost, old: new}"))
 	const remote, rules = `leafnodes {remotes: [{url: "nats://app:p@%s", account: %q}]}`, "\nmappings: {up: lost, old: new}"
-	atHub := login(t, hub, "app")
-	up := subscribe(t, atHub, "up", "new", "plain")
 	for account, conf := range map[string]string{"APP": accounts("", rules), "$G": rules} {
 		t.Run(account, func(t *testing.T) {
+			// Each leaf has its own hub. A leaf that stops with unread data resets its connection, and the doctor warns of that.
+			address := fmt.Sprint("127.0.0.1:", testenv.Port(t))
+			hub := startServer(t, "hub", fmt.Sprintf("leafnodes {listen: %q}", address)+accounts("", "mappings: {down: lost, old: new}"))
+			atHub := login(t, hub, "app")
+			up := subscribe(t, atHub, "up", "new", "plain")
 			leaf := startServer(t, "shop"+account, fmt.Sprintf(remote, address, account)+conf)
 			atLeaf := login(t, leaf, "app")
 			down := subscribe(t, atLeaf, "down")
