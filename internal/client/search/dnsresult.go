@@ -16,6 +16,8 @@ type dnsResult struct {
 	missingSince time.Time     // zero unless the last lookup has shown that the name is missing
 	missedAt     time.Time     // when a lookup last showed that
 	missedFor    time.Duration // how long that answer was valid
+	changedAt    time.Time     // when an answer last lacked an address of the previous one
+	isRotating   bool          // that change came within rotationTime of another one
 }
 
 const (
@@ -34,11 +36,20 @@ const (
 	// A longer time would delay the subscribers, and the publishers that wait for them.
 	longMissing  = 30 * time.Second
 	missingReuse = time.Second
+
+	// Some name servers balance a load: each answer has only a part of the addresses. Two changes within rotationTime show that.
+	rotationTime = 10 * time.Second
 )
 
 func (dns *dnsResult) isDue(now time.Time) bool { return !now.Before(dns.validUntil) }
 
 func (dns *dnsResult) isMissing() bool { return !dns.missingSince.IsZero() }
+
+// hasLeft reports whether the name has moved away from address. Rotating answers do not show that: a client whose dials
+// last longer than an answer is valid would never connect.
+func (dns *dnsResult) hasLeft(address string) bool {
+	return len(dns.addresses) > 0 && !dns.isRotating && !slices.Contains(dns.addresses, address)
+}
 
 // record is called at the end of a lookup. isMissing is true if err is the answer that the name does not exist.
 func (dns *dnsResult) record(found []string, err error, isMissing bool, now time.Time) {
@@ -52,9 +63,15 @@ func (dns *dnsResult) record(found []string, err error, isMissing bool, now time
 			reuse = max(reuse, missingReuse)
 		}
 		dns.addresses, dns.missedAt, dns.missedFor = nil, now, reuse
+		dns.isRotating = false
 	case err != nil: // the name server has failed, so the known addresses stay
 		reuse, dns.missingSince = maxReuse, time.Time{}
 	default:
+		isDropped := func(address string) bool { return !slices.Contains(found, address) }
+		if slices.ContainsFunc(dns.addresses, isDropped) {
+			dns.isRotating = now.Sub(dns.changedAt) < rotationTime
+			dns.changedAt = now
+		}
 		if len(dns.addresses) > 0 && slices.Contains(found, dns.addresses[0]) {
 			found = inFront(dns.addresses[0], found)
 		}

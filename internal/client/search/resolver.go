@@ -18,7 +18,7 @@ import (
 // server while the DNS server does not answer. It forgets the addresses of a missing name, because another system's server
 // may get them. The zero value is ready to use.
 type Resolver struct {
-	nameServer nameServer     // nil means net.DefaultResolver
+	NameServer NameServer     // nil means net.DefaultResolver
 	lookUps    sync.WaitGroup // the lookups in progress
 
 	mu sync.Mutex
@@ -28,7 +28,8 @@ type Resolver struct {
 	hurriesUntil time.Time
 }
 
-type nameServer interface {
+// NameServer is the part of net.Resolver that a Resolver uses.
+type NameServer interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
@@ -138,9 +139,13 @@ func (r *Resolver) await(ctx context.Context, server string, dns dnsName) []stri
 	return addresses
 }
 
-// Dial calls dial, which connects to one of the targets or addresses of server. It fails if the server's name is missing
-// before or after that call: a dial can last for seconds, and another system's server can get the address meanwhile.
-func (r *Resolver) Dial(ctx context.Context, server string, dial func() (net.Conn, error)) (net.Conn, error) {
+// ErrMoved is the error of Dial if the server's name no longer has the address. Result then returns the new ones.
+var ErrMoved = errors.New("the server's name has moved to another address")
+
+// Dial calls dial, which connects to address. That is an address of server, or server itself. Dial fails if the server's
+// name is missing. It checks the name again after the call, and then also fails if the name has moved: a dial can last for
+// seconds, and another system's server can get the address meanwhile.
+func (r *Resolver) Dial(ctx context.Context, server, address string, dial func() (net.Conn, error)) (net.Conn, error) {
 	before, isName := r.lastResult(server)
 	if !isName {
 		return dial()
@@ -157,6 +162,10 @@ func (r *Resolver) Dial(ctx context.Context, server string, dial func() (net.Con
 	if after.isMissing() {
 		nc.Close()
 		return nil, after.err
+	}
+	if address != server && after.hasLeft(address) {
+		nc.Close()
+		return nil, ErrMoved
 	}
 	return nc, nil
 }
@@ -205,7 +214,7 @@ func (r *Resolver) Close() {
 
 // lookUpName looks up a server's name, and stores the result in dns.
 func (r *Resolver) lookUpName(ctx context.Context, dns *dnsName, host, port string) {
-	ips, err := lookUpIPs(ctx, cmp.Or[nameServer](r.nameServer, net.DefaultResolver), host)
+	ips, err := lookUpIPs(ctx, cmp.Or[NameServer](r.NameServer, net.DefaultResolver), host)
 	var found []string
 	for _, ip := range alternate(ips) {
 		found = append(found, net.JoinHostPort(ip.String(), port))
@@ -233,7 +242,7 @@ func isMissing(host string, err error) bool {
 // waits for both answers. Some DNS servers and firewalls do not answer queries for IPv6, or lose one of two queries
 // that arrive together. So if a lookup takes long, lookUpIPs also looks up each kind separately. The first answer with
 // an address counts.
-func lookUpIPs(ctx context.Context, server nameServer, host string) ([]netip.Addr, error) {
+func lookUpIPs(ctx context.Context, server NameServer, host string) ([]netip.Addr, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var queries sync.WaitGroup
 	defer queries.Wait()

@@ -34,7 +34,7 @@ type answers map[string]string
 func withDNS(t *testing.T, first answers, test func(t *testing.T, d *dnsTest)) {
 	virtualtime.Test(t, func(t *testing.T) {
 		d := &dnsTest{t: t, answers: first}
-		d.nameServer = d
+		d.NameServer = d
 		defer d.Close()
 		test(t, d)
 	})
@@ -136,7 +136,7 @@ func TestNameGoesDuringADial(t *testing.T) {
 			return own, nil
 		}
 		for range 2 {
-			if _, err := d.Dial(t.Context(), serverName, dial); !isMissing("nats.test", err) || dials != 1 {
+			if _, err := d.Dial(t.Context(), serverName, "192.0.2.1:1", dial); !isMissing("nats.test", err) || dials != 1 {
 				t.Fatalf("the error is %v after %d dials; want the missing name, and one dial", err, dials)
 			}
 		}
@@ -146,11 +146,77 @@ func TestNameGoesDuringADial(t *testing.T) {
 	})
 }
 
+// slowDial returns the error of a dial of address, during which the name gets each of the lists of addresses in turn.
+func (d *dnsTest) slowDial(address string, lists ...string) error {
+	d.t.Helper()
+	own, peer := net.Pipe()
+	_, err := d.Dial(d.t.Context(), serverName, address, func() (net.Conn, error) {
+		for _, list := range lists {
+			d.LookUp(d.t.Context(), serverName) // as a parallel attempt does
+			d.changeAfter(time.Second, answers{"ip": list})
+		}
+		return own, nil
+	})
+	isClosed := peer.SetDeadline(time.Time{}) != nil
+	if isClosed != (err != nil) {
+		d.t.Errorf("the error is %v; the connection is closed: %v", err, isClosed)
+	}
+	return err
+}
+
+func TestNameMovesDuringADial(t *testing.T) {
+	for _, tc := range []struct {
+		why, address string
+		lists        []string
+		want         error
+	}{
+		{"it has moved", "192.0.2.1:1", []string{"192.0.2.3"}, ErrMoved},
+		{"it was missing, and is back elsewhere", "192.0.2.1:1", []string{"", "192.0.2.3"}, ErrMoved},
+		{"it has lost only this address", "192.0.2.1:1", []string{"192.0.2.2"}, ErrMoved},
+		{"it has lost only the other address", "192.0.2.1:1", []string{"192.0.2.3 192.0.2.1"}, nil},
+		{"it was missing, and is back", "192.0.2.1:1", []string{"", "192.0.2.1"}, nil},
+		{"the dial has made its own lookup", serverName, []string{"192.0.2.3"}, nil},
+	} {
+		withDNS(t, answers{"ip": "192.0.2.1 192.0.2.2"}, func(t *testing.T, d *dnsTest) {
+			d.want("the name exists", "192.0.2.1:1 192.0.2.2:1", 0)
+			err := d.slowDial(tc.address, tc.lists...)
+			if err != tc.want {
+				t.Errorf("%s: the error is %v, want %v", tc.why, err, tc.want)
+			}
+		})
+	}
+}
+
+func TestRotatingAnswersCostOneDial(t *testing.T) {
+	withDNS(t, answers{"ip": "192.0.2.1"}, func(t *testing.T, d *dnsTest) {
+		d.want("the name exists", "192.0.2.1:1", 0)
+		for _, step := range []struct {
+			why, address string
+			after        time.Duration
+			lists        []string
+			want         error
+		}{
+			{"the first change", "192.0.2.1:1", 0, []string{"192.0.2.2"}, ErrMoved},
+			{"the second one", "192.0.2.2:1", 0, []string{"192.0.2.1"}, nil},
+			{"an answer that repeats by chance", "192.0.2.1:1", 0, []string{"192.0.2.2", "192.0.2.2"}, nil},
+			{"a move of a missing name", "192.0.2.2:1", 0, []string{"", "192.0.2.3"}, ErrMoved},
+			{"more rotation", "192.0.2.3:1", 0, []string{"192.0.2.1"}, nil},
+			{"a later move", "192.0.2.1:1", rotationTime, []string{"192.0.2.4"}, ErrMoved},
+		} {
+			time.Sleep(step.after)
+			err := d.slowDial(step.address, step.lists...)
+			if err != step.want {
+				t.Errorf("%s: the error is %v, want %v", step.why, err, step.want)
+			}
+		}
+	})
+}
+
 func TestNameServerFailsDuringADial(t *testing.T) {
 	withDNS(t, answers{"ip": "192.0.2.1"}, func(t *testing.T, d *dnsTest) {
 		d.want("the name exists", "192.0.2.1:1", 0)
 		own, _ := net.Pipe()
-		got, err := d.Dial(t.Context(), serverName, func() (net.Conn, error) {
+		got, err := d.Dial(t.Context(), serverName, "192.0.2.1:1", func() (net.Conn, error) {
 			d.changeAfter(time.Second, nil)
 			return own, nil
 		})
