@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
@@ -161,7 +162,8 @@ func TestNameMovesAwayFromAWorkingServer(t *testing.T) {
 	oldServer := natsServer(t, netip.AddrPortFrom(old, port), func(*server.Options) {})
 	nextServer := natsServer(t, netip.AddrPortFrom(next, port), func(*server.Options) {})
 	name := names.name(t, label(t), old)
-	_, events := connectSubscriber(t, at(name, port), subscriber.Config{})
+	// After a late PONG, the client would not wait for the DNS server.
+	_, events := connectSubscriber(t, at(name, port), subscriber.Config{Heartbeat: heartbeat.Within(patience)})
 	var isLookedUp atomic.Bool
 	answer := make(chan struct{})
 	names.set(name, zone{ips: []netip.Addr{next}, wait: answer, onQuery: sync.OnceFunc(func() {

@@ -4,6 +4,7 @@ package search
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -16,8 +17,8 @@ type dnsResult struct {
 	missingSince time.Time     // zero unless the last lookup has shown that the name is missing
 	missedAt     time.Time     // when a lookup last showed that
 	missedFor    time.Duration // how long that answer was valid
-	changedAt    time.Time     // when an answer last lacked an address of the previous one
-	isRotating   bool          // that change came within rotationTime of another one
+	replacedAt   time.Time     // when an answer last replaced an address with a new one
+	isRotating   bool          // that replacement came within rotationTime of another one
 }
 
 const (
@@ -37,7 +38,8 @@ const (
 	longMissing  = 30 * time.Second
 	missingReuse = time.Second
 
-	// Some name servers balance a load: each answer has only a part of the addresses. Two changes within rotationTime show that.
+	// Some name servers balance a load: each answer has only a part of the addresses. Two replacements within
+	// rotationTime count as such a rotation.
 	rotationTime = 10 * time.Second
 )
 
@@ -45,10 +47,21 @@ func (dns *dnsResult) isDue(now time.Time) bool { return !now.Before(dns.validUn
 
 func (dns *dnsResult) isMissing() bool { return !dns.missingSince.IsZero() }
 
-// hasLeft reports whether the name has moved away from address. Rotating answers do not show that: a client whose dials
-// last longer than an answer is valid would never connect.
+// hasLeft reports whether the name has moved away from address. It is false while the answers rotate. Otherwise a client
+// whose dials last longer than an answer is valid would never connect.
 func (dns *dnsResult) hasLeft(address string) bool {
-	return len(dns.addresses) > 0 && !dns.isRotating && !slices.Contains(dns.addresses, address)
+	return !dns.isRotating && excludes(dns.addresses, address)
+}
+
+// excludes reports whether an answer shows that its name does not have address. IPv4 and IPv6 have separate queries, and
+// one of them may have failed.
+func excludes(answer []string, address string) bool {
+	isSameFamily := func(other string) bool { return strings.HasPrefix(other, "[") == strings.HasPrefix(address, "[") }
+	return slices.ContainsFunc(answer, isSameFamily) && !slices.Contains(answer, address)
+}
+
+func excludesAny(answer, addresses []string) bool {
+	return slices.ContainsFunc(addresses, func(address string) bool { return excludes(answer, address) })
 }
 
 // record is called at the end of a lookup. isMissing is true if err is the answer that the name does not exist.
@@ -67,10 +80,10 @@ func (dns *dnsResult) record(found []string, err error, isMissing bool, now time
 	case err != nil: // the name server has failed, so the known addresses stay
 		reuse, dns.missingSince = maxReuse, time.Time{}
 	default:
-		isDropped := func(address string) bool { return !slices.Contains(found, address) }
-		if slices.ContainsFunc(dns.addresses, isDropped) {
-			dns.isRotating = now.Sub(dns.changedAt) < rotationTime
-			dns.changedAt = now
+		isReplacement := excludesAny(found, dns.addresses) && excludesAny(dns.addresses, found)
+		if isReplacement {
+			dns.isRotating = now.Sub(dns.replacedAt) < rotationTime
+			dns.replacedAt = now
 		}
 		if len(dns.addresses) > 0 && slices.Contains(found, dns.addresses[0]) {
 			found = inFront(dns.addresses[0], found)

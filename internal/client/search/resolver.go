@@ -139,12 +139,12 @@ func (r *Resolver) await(ctx context.Context, server string, dns dnsName) []stri
 	return addresses
 }
 
-// ErrMoved is the error of Dial if the server's name no longer has the address. Result then returns the new ones.
+// ErrMoved is the error of Dial if the server's name no longer has the address.
 var ErrMoved = errors.New("the server's name has moved to another address")
 
-// Dial calls dial, which connects to address. That is an address of server, or server itself. Dial fails if the server's
-// name is missing. It checks the name again after the call, and then also fails if the name has moved: a dial can last for
-// seconds, and another system's server can get the address meanwhile.
+// Dial calls dial, which connects to address. It fails if the name of server is missing before or after that call: a dial
+// can last for seconds, and another system's server can get the address meanwhile. It also fails if the name has moved,
+// unless its answers rotate. The beginning of a rotation looks like a move, so the caller must be able to try again.
 func (r *Resolver) Dial(ctx context.Context, server, address string, dial func() (net.Conn, error)) (net.Conn, error) {
 	before, isName := r.lastResult(server)
 	if !isName {
@@ -163,7 +163,8 @@ func (r *Resolver) Dial(ctx context.Context, server, address string, dial func()
 		nc.Close()
 		return nil, after.err
 	}
-	if address != server && after.hasLeft(address) {
+	hasOwnLookup := address == server
+	if !hasOwnLookup && after.hasLeft(address) {
 		nc.Close()
 		return nil, ErrMoved
 	}

@@ -59,7 +59,7 @@ func Check(ctx context.Context, cfg Config) ([]CheckResult, error) {
 }
 
 func (d *dialer) check(ctx context.Context, t search.Target) CheckResult {
-	s, err := d.connect(ctx, search.Attempt{Target: t, Connected: func() {}})
+	s, err := d.connectToAddress(ctx, search.Attempt{Target: t, Connected: func() {}})
 	if err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
