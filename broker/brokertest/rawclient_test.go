@@ -52,6 +52,7 @@ func join(t *testing.T, b *brokertest.Broker, name string) *rawClient {
 	t.Helper()
 	c := dialRaw(t, b)
 	c.handshake(name)
+	b.AwaitConnect(t, brokertest.By(name)) // the client can read its PONG before the kit has recorded it
 	b.AwaitSubscribers(t, "orders.>", 1, brokertest.By(name))
 	return c
 }
