@@ -96,3 +96,26 @@ func TestSuspectMembersAreNotAnnounced(t *testing.T) {
 	second.feed(t, "SUB jobs q 1\r\n")
 	expect("LS+ jobs q 2")
 }
+
+// A leaf node that has lost its login keeps its subscriptions until its next turn.
+func TestSealedPeerGetsNoJobs(t *testing.T) {
+	a := newTestAccount()
+	terms := PeerTerms{MaxSubscriptions: 2}
+	sealed, other := joinPeer(t, a, KindLeafNode, terms), joinPeer(t, a, KindLeafNode, terms)
+	sealed.send("LS+ jobs q 1\r\nLS+ tasks q 1\r\n")
+	other.send("LS+ jobs q 1\r\n")
+	suspect, toSuspect := addClient(t, a, 1, connectLine+"SUB tasks q 1\r\n"), new(recordingConn)
+	suspect.useConn(toSuspect)
+	suspect.Watch.MarkSuspect()
+	sealed.client.Out.Seal()
+
+	const n = 30
+	addClient(t, a, 2, connectLine+strings.Repeat("PUB jobs 0\r\n\r\nPUB tasks 0\r\n\r\n", n))
+
+	other.client.Out.OnWritable()
+	suspect.Out.OnWritable()
+	jobs, tasks := strings.Count(other.conn.String(), "LMSG jobs"), strings.Count(toSuspect.String(), "MSG tasks")
+	if jobs != n || tasks != n {
+		t.Errorf("the other leaf node has got %d messages, and the suspect client %d; want %d each", jobs, tasks, n)
+	}
+}
