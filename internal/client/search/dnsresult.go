@@ -18,7 +18,7 @@ type dnsResult struct {
 	missedAt     time.Time     // when a lookup last showed that
 	missedFor    time.Duration // how long that answer was valid
 	replacedAt   time.Time     // when an answer last replaced an address with a new one
-	isRotating   bool          // that replacement came within rotationTime of another one
+	isRotating   bool          // that replacement is recent, and came within rotationTime of another one
 }
 
 const (
@@ -81,8 +81,9 @@ func (dns *dnsResult) record(found []string, err error, isMissing bool, now time
 		reuse, dns.missingSince = maxReuse, time.Time{}
 	default:
 		isReplacement := excludesAny(found, dns.addresses) && excludesAny(dns.addresses, found)
+		followsAnother := now.Sub(dns.replacedAt) < rotationTime
+		dns.isRotating = followsAnother && (isReplacement || dns.isRotating)
 		if isReplacement {
-			dns.isRotating = now.Sub(dns.replacedAt) < rotationTime
 			dns.replacedAt = now
 		}
 		if len(dns.addresses) > 0 && slices.Contains(found, dns.addresses[0]) {

@@ -144,7 +144,8 @@ var ErrMoved = errors.New("the server's name has moved to another address")
 
 // Dial calls dial, which connects to address. It fails if the name of server is missing before or after that call: a dial
 // can last for seconds, and another system's server can get the address meanwhile. It also fails if the name has moved,
-// unless its answers rotate. The beginning of a rotation looks like a move, so the caller must be able to try again.
+// unless its answers rotate. The beginning of a rotation looks like a move, so a caller that cannot try again passes server as
+// the address. Dial then only checks that the name exists.
 func (r *Resolver) Dial(ctx context.Context, server, address string, dial func() (net.Conn, error)) (net.Conn, error) {
 	before, isName := r.lastResult(server)
 	if !isName {
@@ -163,8 +164,7 @@ func (r *Resolver) Dial(ctx context.Context, server, address string, dial func()
 		nc.Close()
 		return nil, after.err
 	}
-	hasOwnLookup := address == server
-	if !hasOwnLookup && after.hasLeft(address) {
+	if address != server && after.hasLeft(address) {
 		nc.Close()
 		return nil, ErrMoved
 	}

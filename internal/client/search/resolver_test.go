@@ -205,6 +205,8 @@ func TestRotatingAnswersCostOneDial(t *testing.T) {
 			{"a move of a missing name", "192.0.2.2:1", 0, []string{"", "192.0.2.3"}, ErrMoved},
 			{"more rotation", "192.0.2.3:1", 0, []string{"192.0.2.1"}, nil},
 			{"a later move", "192.0.2.1:1", rotationTime, []string{"192.0.2.4"}, ErrMoved},
+			{"rotation again", "192.0.2.4:1", 0, []string{"192.0.2.1 192.0.2.2"}, nil},
+			{"a later loss of one address", "192.0.2.1:1", rotationTime, []string{"192.0.2.2"}, ErrMoved},
 		} {
 			time.Sleep(step.after)
 			err := d.slowDial(step.address, step.lists...)
