@@ -1,5 +1,0 @@
-//go:build !linux
-
-package broker
-
-func newThreadClock() (cpuClock, error) { return nil, errNoThreadClock }
