@@ -94,7 +94,7 @@ func TestFreedAddressHasAnotherServer(t *testing.T) {
 			domain    string
 			code      byte
 			perLookup int32 // the queries of one lookup, with its repeats
-		}{"not found": {domain, notFound, 4}, "SERVFAIL without a dot": {"", servFail, 12}} {
+		}{"not found": {domain, notFound, 4}, "SERVFAIL without a dot": {"", servFail, 12}, "REFUSED without a dot": {"", refused, 12}} {
 			t.Run(kind+", "+answer, func(t *testing.T) {
 				t.Parallel()
 				port, name := freePort(t), label(t)+tc.domain

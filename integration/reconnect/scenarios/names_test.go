@@ -38,10 +38,11 @@ type zone struct {
 	code    byte            // the response code; 0 is no error
 }
 
-// The response codes SERVFAIL and NXDOMAIN.
+// The response codes SERVFAIL, NXDOMAIN and REFUSED.
 const (
 	servFail = 2
 	notFound = 3
+	refused  = 5
 )
 
 // The query types A and AAAA.
