@@ -84,8 +84,11 @@ func TestNoReaderGoesDeaf(t *testing.T) {
 			demanded := theirs.findReceivers(t, cells)
 			receivers := ours.findReceivers(t, demanded)
 			t.Logf("%d of %d readers receive again at nats-server, and %d of these at the broker", len(demanded), len(cells), len(receivers))
-			if len(demanded) == 0 {
-				t.Error("nothing was compared")
+			for kind := range readers {
+				isCompared := slices.ContainsFunc(demanded, func(c cell) bool { return c.reader == kind })
+				if !isCompared && name != "reset" { // after a reset, nats-server keeps a pull consumer only by chance
+					t.Errorf("no %s receives again at nats-server, so nothing was compared", kind)
+				}
 			}
 			for _, c := range demanded {
 				if !slices.Contains(receivers, c) {
