@@ -93,6 +93,30 @@ func TestAgainstOracle(t *testing.T) {
 	}
 }
 
+// The common pattern matches exactly the subjects that match both patterns. These are all with up to three tokens.
+func TestAppendCommon(t *testing.T) {
+	patterns := []string{"a", "b", "*", ">"}
+	for i := 0; i < len(patterns); i++ {
+		if p := patterns[i]; len(p) < len("a.a.a") && !strings.HasSuffix(p, ">") {
+			patterns = append(patterns, p+".a", p+".b", p+".*", p+".>")
+		}
+	}
+	subjects := slices.DeleteFunc(slices.Clone(patterns), HasWildcard)
+	for _, a := range patterns {
+		for _, b := range patterns {
+			if !Overlap(a, b) {
+				continue
+			}
+			common := string(AppendCommon(nil, a, b))
+			for _, s := range subjects {
+				if Match(common, s) != (naiveMatch(a, s) && naiveMatch(b, s)) {
+					t.Errorf("%s and %s have %s in common, which is wrong for %s", a, b, common, s)
+				}
+			}
+		}
+	}
+}
+
 // FuzzMatch compares with the simple functions for any bytes.
 func FuzzMatch(f *testing.F) {
 	f.Add("foo.*", "foo.bar")

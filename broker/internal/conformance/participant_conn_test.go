@@ -1,12 +1,15 @@
 package conformance
 
 import (
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/internal/service"
 	"vigil/broker/jetstream"
 	"vigil/internal/testsupport/testenv"
 )
@@ -54,4 +57,52 @@ func TestLongestLineOfALeafNode(t *testing.T) {
 		t.Errorf("the leaf node got %d bytes, want only the short ack", len(lines))
 	}
 	log.await(t, "too long for a leaf connection", 1)
+}
+
+// silenceWatcher is a participant that has a connection to the global account.
+type silenceWatcher struct {
+	account service.Account
+	silent  chan uint64
+}
+
+func (w *silenceWatcher) Join(a service.Access) error {
+	w.account = a.Connect(broker.GlobalAccount, func() {})
+	return nil
+}
+
+func (w *silenceWatcher) Leave()                     { w.account.Close() }
+func (w *silenceWatcher) ClientSilent(client uint64) { w.silent <- client }
+
+// A consumer waits for the ID that it has found behind its inbox.
+func TestParticipantLearnsOfAStaleLeafNode(t *testing.T) {
+	w, cfg := &silenceWatcher{silent: make(chan uint64, 1)}, hubConfig(t, "", "")
+	cfg.Participants = []broker.Participant{w}
+	cfg.LeafPort.DetectionTime, cfg.LeafPort.PausedWait = 100*time.Millisecond, 100*time.Millisecond
+	hub, _ := startLeaf(t, cfg)
+	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`)
+	var reader uint64
+	testenv.Eventually(t, "the leaf node's subscription, or its close", func() bool {
+		_, _ = leaf.Conn.Write([]byte("LS+ inbox\r\n")) // fails if a busy machine has made it stale already
+		reader = w.account.Subscriber([]byte("inbox"), false)
+		return reader != 0 || len(w.silent) > 0
+	})
+	if closed := testenv.Await(t, "the close", w.silent); closed != reader && reader != 0 {
+		t.Errorf("client %d is reported, want %d", closed, reader)
+	}
+}
+
+func TestOwnersOfAnInboxAreNotItsObservers(t *testing.T) {
+	w := new(silenceWatcher)
+	b := start(t, broker.Config{Participants: []broker.Participant{w}})
+	var want []uint64
+	for _, subject := range []string{"jobs.new", "jobs.new", ">"} {
+		nc := dialNATS(t, b)
+		leafPair{t: t}.subscribeNow(nc, subject, "q")
+		want = append(want, testenv.MustGet[uint64](t)(nc.GetClientID()))
+	}
+	owners := w.account.(service.OwnerFinder).AppendOwners(nil, []byte("jobs.new"))
+	slices.Sort(owners)
+	if !slices.Equal(owners, want[:2]) {
+		t.Errorf("the owners are %v, want %v", owners, want[:2])
+	}
 }

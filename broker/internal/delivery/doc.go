@@ -34,7 +34,9 @@
 // # Other accounts and servers
 //
 // [Links] lead to other accounts. A [Peer] is a hub or a leaf node. Its subscriptions have a list of their own, so it gets one
-// copy of a message. A participant is a service within the broker, such as JetStream.
+// copy of a message. It learns of the subscriptions in its account (announce.go), and of those behind other accounts' imports
+// (shadow.go). A handOut decides whether a local member or a peer serves a queue group. A participant is a service within the
+// broker, such as JetStream.
 //
 // Each message has a level of trust, from the way in which it has arrived. It decides whether the message may reach an
 // account's JetStream API. The level that a subject needs is cached with its route. See trust.go.
