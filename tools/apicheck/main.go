@@ -27,9 +27,9 @@ const (
 	root   = ".." // its directory; this program runs in the directory tools
 )
 
-// commits are earlier versions for which users have written programs. When you publish new API, add its commit, so
-// that the new API is checked, too.
-var commits = []string{"0c96b1b", "d021b59", "b7852212", "147f3361", "270754f4", "38423763", "bb2286af", "d6baae5b", "4c04fb9c", "fd540cf9", "3a530a35", "6dda8821", "9e44a0d1", "8ada7cd0", "d2d0c6e4", "84f65ee3"}
+// commits are the first version for which users have written programs, and the latest one that has passed this check. That one
+// stands for all between them. When you publish new API, put its commit in that place.
+var commits = []string{"0c96b1b", "a600f724"}
 
 // accepted has the changes that apidiff reports although they break no program. Give the reason for each in a comment.
 var accepted = []string{
