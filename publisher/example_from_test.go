@@ -30,8 +30,8 @@ func ExampleFrom() {
 	_, err = sub.SubscribeFunc("orders.>", func(m *subscriber.Msg) {
 		fmt.Printf("%s: %s\n", m.Subject, m.Data)
 		m.Subject = "bills.new"
-		// Do not use ctx here: after Ctrl-C, Drain still calls the handler.
-		if err := pub.PublishMsg(context.Background(), m.Message()); err != nil {
+		// Ctrl-C ends ctx, but Drain still calls the handler. PublishMsg would send nothing with ctx.
+		if err := pub.PublishMsg(context.WithoutCancel(ctx), m.Message()); err != nil {
 			log.Print(err)
 		}
 	})
@@ -40,9 +40,9 @@ func ExampleFrom() {
 	}
 
 	<-ctx.Done()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	grace, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	if err := sub.Drain(ctx); err != nil { // also waits until the broker has all bills
+	if err := sub.Drain(grace); err != nil { // also waits until the broker has all bills
 		log.Fatal(err)
 	}
 }

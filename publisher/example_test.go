@@ -56,7 +56,8 @@ func ExamplePublisher_Request() {
 	}
 	defer sub.Close()
 	if _, err := sub.SubscribeFunc("price.of", func(m *subscriber.Msg) {
-		if err := m.Respond(ctx, []byte("2 euros")); err != nil {
+		// Respond sends nothing after its context has ended. During a Drain, the handler must still reply.
+		if err := m.Respond(context.WithoutCancel(ctx), []byte("2 euros")); err != nil {
 			log.Print(err)
 		}
 	}); err != nil {
@@ -102,7 +103,7 @@ func ExamplePublisher_Replies() {
 	defer sub.Close()
 	for _, room := range []string{"kitchen", "cellar"} {
 		if _, err := sub.SubscribeFunc("who.is.there", func(m *subscriber.Msg) {
-			if err := m.Respond(ctx, []byte(room)); err != nil {
+			if err := m.Respond(context.WithoutCancel(ctx), []byte(room)); err != nil {
 				log.Print(err)
 			}
 		}); err != nil {
