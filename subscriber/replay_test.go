@@ -267,7 +267,7 @@ func replayWithoutStream(t *testing.T, keep keeper) {
 		words   string
 		opts    []subscriber.ReplayOption
 	}{
-		{"bills.>", subscriber.ErrNoStream, "add one", nil},
+		{"bills.>", subscriber.ErrNoStream, "for jobs, add --retention work", nil},
 		{"orders.*", nil, "several streams", nil},
 		{"part.*", nil, "holds only part.a", nil},
 		{"jobs.1", nil, "Durable", nil},

@@ -1,6 +1,6 @@
 // Command worker runs the jobs of a stream. Start it several times, and the workers share the jobs.
 //
-//	vigil stream add JOBS --subjects "jobs.>" --retention work
+//	vigil stream add JOBS --subjects "jobs.>" --retention work --max-bytes 100MB
 //	go run ./examples/worker
 //	vigil pub jobs.new 3s --jetstream
 //

@@ -15,7 +15,7 @@ var errNoJetStream = errors.New("the server has no JetStream for this account, o
 
 // noStreamError returns the error for a subject that no stream holds.
 func noStreamError(subj string) error {
-	return fmt.Errorf("no stream holds the subject %s; add one: vigil stream add NAME --subjects %[1]q", subj)
+	return fmt.Errorf("no stream holds the subject %s; add one: vigil stream add NAME --subjects %[1]q; for jobs, add --retention work", subj)
 }
 
 // JetStream's codes for a refused message.
@@ -30,7 +30,7 @@ const (
 func notStoredError(subj string, answer *publisher.JetStreamError) error {
 	switch {
 	case answer.ErrCode == codeStoreFailed && strings.HasPrefix(answer.Description, "maximum"):
-		return fmt.Errorf("the stream for %s is full: %w; raise its limit with 'nats stream edit', or, in a work queue, let workers finish jobs", subj, answer)
+		return fmt.Errorf("the stream for %s is full, or too small for this message: %w; raise its limit with 'nats stream edit', or, in a work queue, let workers finish jobs", subj, answer)
 	case answer.ErrCode == codeAccountFull || answer.ErrCode == codeServerFull:
 		return fmt.Errorf("the storage for streams is full: %w; raise the limit of the server or the account; 'vigil stream ls' shows what uses the space", answer)
 	}
