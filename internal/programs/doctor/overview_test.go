@@ -23,7 +23,7 @@ func TestOverview(t *testing.T) {
 	first, second, later := snapshotOf(t, "first", all...), snapshotOf(t, "second", all...), snapshotOf(t, "later", all...)
 
 	o := NewSurvey(second, first).Overview("", 1)
-	if o.Status != Critical || !strings.Contains(o.Summary, "1 stuck") || !strings.Contains(o.Summary, "1 disconnected in the last hour and not reconnected") {
+	if o.Status != Critical || !strings.Contains(o.Summary, "1 stuck") || !strings.Contains(o.Summary, "1 former client disconnected in the last hour") {
 		t.Errorf("%v: %s", o.Status, o.Summary)
 	}
 	if got := names(o); got != "billing-2 stuck" || o.Matching < 5 || o.States[stuck] != 1 {
@@ -112,6 +112,16 @@ func manyClients(now time.Time, n int, change func(i int, c *Client)) *Snapshot 
 
 var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 
+func TestOverviewListsInboxesLast(t *testing.T) {
+	o := NewSurvey(manyClients(noon, 1, func(_ int, c *Client) {
+		c.Subs = []Subscription{{Subject: "_INBOX.x.*"}, {Subject: "orders.new"}, {Subject: "api.orders"}}
+	}), nil).Overview("", 1)
+	want := []Subject{{Subject: "api.orders"}, {Subject: "orders.new"}, {Subject: "_INBOX.x.*"}}
+	if got := o.Clients[0].Subjects; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // Names are in one line, without control characters, and cut to maxLabel.
 func TestOverviewOfNames(t *testing.T) {
 	given := []string{"<script>alert(1)</script>", "\x1b[31mred\x1b[0m\r\n", strings.Repeat("ü", 10000), "\u202egnp.exe"}
@@ -179,7 +189,7 @@ func TestLosses(t *testing.T) {
 			c.Stop, c.Reason = &long, "Slow Consumer (Pending Bytes)"
 		}
 	}), nil).Overview("", 0)
-	if o.Summary != "98 clients: 50 disconnected in the last hour and not reconnected" || o.Status != Warning {
+	if o.Summary != "98 clients: 50 former clients disconnected in the last hour and did not reconnect" || o.Status != Warning {
 		t.Error(o.Summary)
 	}
 	if l := o.Losses; len(l) != 2 || l[0].Clients != 100 || l[0].Back != 50 || len(l[0].Names) != maxLossNames || l[1].Clients != 1 || l[1].Names[0] != "c151" {
