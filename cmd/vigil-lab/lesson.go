@@ -87,8 +87,8 @@ func runLesson(ctx context.Context, scale float64, asJSON bool) error {
 	}
 	longest := max(experiments[0].Length(), experiments[1].Length())
 	fmt.Fprintf(out, "The client sends three PINGs, 3 s apart, after 10 s of silence. One server sleeps for %v s\n"+
-		"before it answers, the other for %v s. All times × %v; this takes about %.0f s.\n\n",
-		experiments[0].Sleep.Seconds(), experiments[1].Sleep.Seconds(), scale, longest.Seconds())
+		"before it answers, the other for %v s. All times × %v; this takes about %.0f s.\n%s\n",
+		experiments[0].Sleep.Seconds(), experiments[1].Sleep.Seconds(), scale, longest.Seconds(), lessonLegend)
 	columns := lesson.NewColumns(out, cli.Width(os.Stdout), headings...)
 	outcomes, errs := make([]lesson.Outcome, len(experiments)), make([]error, len(experiments))
 	var running sync.WaitGroup
@@ -243,3 +243,8 @@ func hostOf(arg string) (string, error) {
 	}
 	return arg, nil
 }
+
+// lessonLegend explains the lines of the experiments.
+const lessonLegend = `"second" is another client. It sends an ordinary message, MSG_TYPE1, while the server sleeps.
+"heartbeats" counts the unanswered PINGs. Vigil's default is quicker: it detects a dead server within 2 s.
+`

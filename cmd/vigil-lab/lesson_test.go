@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/lab/lesson"
 	"vigil/internal/programs/cli"
 )
 
@@ -46,6 +47,12 @@ func TestLessonFlags(t *testing.T) {
 }
 
 // A host is a name or an address.
+func TestLessonExplainsItsMessage(t *testing.T) {
+	if name := lesson.Type1.String(); !strings.Contains(lessonLegend, name) {
+		t.Errorf("the introduction does not explain %s:\n%s", name, lessonLegend)
+	}
+}
+
 func TestHostOf(t *testing.T) {
 	for arg, want := range map[string]string{
 		"localhost": "localhost", "broker-1.example.": "broker-1.example.", "127.0.0.1": "127.0.0.1",
