@@ -12,18 +12,20 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest"
+	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
+	"vigil/publisher"
 )
 
 // aroundFragments makes a program of the page's fragments. Its argument selects the part to run.
 const aroundFragments = `package main
 
-import ("context"; "fmt"; "log"; "os"; "vigil/publisher"; "vigil/subscriber")
+import ("context"; "fmt"; "log"; "io"; "os"; "time"; "vigil/publisher"; "vigil/subscriber")
 
 var ctx, url = context.Background(), "nats://127.0.0.1:4222"
 
 func main() {
-	parts := map[string]func() error{"subscribe": subscribe, "publish": publish, "durable": durable}
+	parts := map[string]func() error{"subscribe": subscribe, "publish": publish, "durable": durable, "respond": respond, "request": request}
 	check(parts[os.Args[1]]())
 }
 
@@ -31,14 +33,44 @@ func check(err error) { if err != nil { log.Fatal(err) } }
 
 func handle(m *subscriber.Msg) { fmt.Println(string(m.Data)) }
 
-func subscribe() error { %s return err }
+func subscribe() error { %[1]s return err }
 
-func publish() error { %s check(err); %s check(err); %s return err }
+func publish() error {
+	%[2]s check(err)
+	for range 2 { %[5]s check(err); %[6]s check(err) }
+	%[5]s check(err)
+	%[7]s return err
+}
+
+// respond stops at the end of its input, because Windows has no SIGTERM.
+func respond() error {
+	var stop func()
+	ctx, stop = context.WithCancel(ctx)
+	go func() { io.Copy(io.Discard, os.Stdin); stop() }()
+	sub, err := subscriber.Connect(ctx, url, subscriber.Config{})
+	check(err)
+	%[3]s
+}
+
+// findPrice finishes a slow request only after the stop.
+func findPrice(_ context.Context, item []byte) []byte {
+	if string(item) == "slow" {
+		fmt.Println("running")
+		<-ctx.Done()
+	}
+	return []byte("2 euros")
+}
+
+func request() error {
+	pub, connectErr := publisher.Connect(ctx, url, publisher.Config{})
+	check(connectErr)
+	%[4]s return nil
+}
 
 func durable() error {
 	sub, connectErr := subscriber.Connect(ctx, url, subscriber.Config{})
 	check(connectErr)
-	%s check(err)
+	%[8]s check(err)
 	select {}
 }
 `
@@ -47,13 +79,15 @@ func durable() error {
 func TestGoPageInOrder(t *testing.T) {
 	t.Parallel()
 	shown := blocks(readFile(t, workerPage), "go", "sh")
-	if len(shown) != 8 {
-		t.Fatalf("%s has %d blocks, but this test follows 8", workerPage, len(shown))
+	if len(shown) != 11 {
+		t.Fatalf("%s has %d blocks, but this test follows 11", workerPage, len(shown))
 	}
-	subscribe, publish, storeOrder, storeJob := shown[0], shown[1], shown[2], shown[3]
-	worker, runWorker, durable, workQueue := shown[4], shown[5], shown[6], shown[7]
+	subscribe, publish, respond, request := shown[0], shown[1], shown[2], shown[3]
+	storeOrder, storeWithID, storeJob := shown[4], shown[5], shown[6]
+	worker, runWorker, durable, workQueue := shown[7], shown[8], shown[9], shown[10]
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	fragments := buildProgram(t, fmt.Sprintf(aroundFragments, subscribe, publish, storeOrder, storeJob, durable), b.URL())
+	source := fmt.Sprintf(aroundFragments, subscribe, publish, respond, request, storeOrder, storeWithID, storeJob, durable)
+	fragments := buildProgram(t, source, b.URL())
 	workerProgram := buildProgram(t, worker, b.URL())
 	vigil := filepath.Join(t.TempDir(), "vigil.exe")
 	runGo(t, "build", "-ldflags=-s -w", "-o", vigil, "../cmd/vigil")
@@ -82,10 +116,49 @@ func TestGoPageInOrder(t *testing.T) {
 	b.AwaitSubscribers(t, "orders.>", 1, brokertest.Within(testenv.Patience))
 	run(fragments, "publish")
 	awaitOrders("orders.new: 3 apples")
+	checkRequestAndReply(ctx, t, b, fragments)
 	follow(runWorker)
 	awaitEarlierOrders := startPrinter(ctx, t, fragments, "durable")
-	awaitEarlierOrders("2 pears")
+	// The stream has dropped the second message with the ID.
+	awaitEarlierOrders("2 pears", "1 plum", "2 pears", "2 pears")
 	follow(workQueue) // fails unless it describes the existing queue
+}
+
+// checkRequestAndReply runs the page's request against its responder. It then stops the responder while requests run.
+func checkRequestAndReply(ctx context.Context, t *testing.T, b *brokertest.Broker, fragments string) {
+	responder := exec.CommandContext(ctx, fragments, "respond")
+	var logged strings.Builder
+	responder.Stderr = &logged
+	stdin, err := responder.StdinPipe()
+	testenv.Must(t, err)
+	stdout, err := responder.StdoutPipe()
+	testenv.Must(t, err)
+	testenv.Must(t, responder.Start())
+	defer func() { _, _ = responder.Process.Kill(), responder.Wait() }()
+	b.AwaitSubscribers(t, "price.of", 1, brokertest.Within(testenv.Patience))
+	awaitReply := startPrinter(ctx, t, fragments, "request")
+	awaitReply("2 euros")
+
+	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{KeepTrying: true, Heartbeat: heartbeat.Relaxed()})
+	testenv.Must(t, err)
+	defer pub.Close()
+	const running = 4
+	results, output := make(chan error, running), bufio.NewReader(stdout)
+	for range running {
+		go func() { // ends with the reply, or when pub is closed
+			_, err := pub.Request(ctx, "price.of", []byte("slow"))
+			results <- err
+		}()
+		_, err := output.ReadString('\n') // the handler has begun
+		testenv.Must(t, err)
+	}
+	testenv.Must(t, stdin.Close())
+	if err := responder.Wait(); err != nil || logged.Len() > 0 {
+		t.Fatalf("the responder ends with %v, and logs:\n%s", err, &logged)
+	}
+	for range running {
+		testenv.Must(t, testenv.Await(t, "the reply to a running request", results))
+	}
 }
 
 // startPrinter starts a program. await checks its first lines of output, and then kills it.
