@@ -73,7 +73,7 @@ func (w *silenceWatcher) Join(a service.Access) error {
 func (w *silenceWatcher) Leave()                     { w.account.Close() }
 func (w *silenceWatcher) ClientSilent(client uint64) { w.silent <- client }
 
-// A consumer waits for the ID that it has found behind its inbox.
+// A consumer waits for the ID of its inbox's subscriber.
 func TestParticipantLearnsOfAStaleLeafNode(t *testing.T) {
 	w, cfg := &silenceWatcher{silent: make(chan uint64, 1)}, hubConfig(t, "", "")
 	cfg.Participants = []broker.Participant{w}
