@@ -151,7 +151,7 @@ func (a *accounts) load(names ...string) {
 			}
 		}
 	}
-	a.rulesLoaded()
+	a.rulesChanged()
 }
 
 // loadLocked loads one account, and returns its imports.

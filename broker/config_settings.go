@@ -91,7 +91,10 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 	id.Table, id.MaxSubTokens = id.account.Table, s.cfg.MaxSubTokens
 	// An AccountFinder's rules come from accounts.load. Those of a slow login could replace newer ones.
 	if _, finds := s.cfg.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {
-		accounts.setRules(account, u.AccountRules)
+		hasChanged := accounts.setRules(account, u.AccountRules)
+		if hasChanged {
+			accounts.rulesChanged()
+		}
 	}
 	id.maxPayload = lowestLimit(s.cfg.MaxPayload, userLimits.MaxPayload, accountLimits.MaxPayload)
 	id.MaxSubscriptions = lowestLimit(s.cfg.MaxSubscriptions, userLimits.MaxSubscriptions, accountLimits.MaxSubscriptions)

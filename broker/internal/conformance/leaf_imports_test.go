@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -170,6 +171,31 @@ func TestImportWithoutASubscriberAttractsNothing(t *testing.T) {
 	}
 }
 
+// importByName is a Login for the account B. Only the user "with" gives that account its import.
+type importByName struct{}
+
+func (importByName) Login(_ context.Context, c *broker.Credentials) (*broker.User, error) {
+	rules := new(broker.AccountRules)
+	if c.User == "with" {
+		rules.Imports = []broker.Import{{Account: "A", Subject: "jobs.>"}}
+	}
+	return &broker.User{Name: c.User, Account: "B", AccountRules: rules}, nil
+}
+
+// Otherwise the hub would give jobs to a member that no import leads to.
+func TestHubLearnsOfTheImportsOfALogin(t *testing.T) {
+	hub, _ := startLeaf(t, hubConfig(t, twoAccounts(""), ""))
+	cfg := importingLeafConfig(t, hub, "", "A")
+	cfg.Login = importByName{}
+	leaf, _ := startLeaf(t, cfg)
+	p, worker := newLeafPair(t, urlAs("a", leaf), urlAs("a", hub)), dialURL(t, urlAs("with", leaf))
+	sub := p.subscribeNow(worker, "jobs.new", "q")
+	p.expect(p.hub, "jobs.new", nil)
+	p.expect(worker, "", []*nats.Subscription{sub}, 1)
+	dialURL(t, urlAs("without", leaf))
+	p.expectNoResponders(p.hub, "jobs.new")
+}
+
 func TestServiceImportSwapsTokens(t *testing.T) {
 	b := start(t, configOf(t, twoAccounts(`{service: {account: A, subject: "help.*.*"}, to: "help.$2.$1"}`)))
 	service := dialURL(t, urlAs("a", b))
@@ -183,7 +209,7 @@ func TestServiceImportSwapsTokens(t *testing.T) {
 }
 
 // The leaf node names only the group of the old subject. nats-server would drop the job.
-func TestMappedJobReachesItsGroupBesideAnother(t *testing.T) {
+func TestMappedJobReachesTheGroupsOfItsNewSubject(t *testing.T) {
 	hub, _ := startLeaf(t, hubConfig(t, "mappings { old: new }", ""))
 	leaf, _ := startLeaf(t, leafConfig(t, fmt.Sprintf(`leafnodes { remotes [{url: "nats://%s"}] }`, hub.LeafAddr())))
 	p := newLeafPair(t, leaf.URL(), hub.URL())

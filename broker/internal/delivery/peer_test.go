@@ -24,13 +24,17 @@ type testPeer struct {
 
 // joinPeer adds a hub or a leaf node to the account.
 func joinPeer(t *testing.T, a *testAccount, kind Kind, terms PeerTerms) testPeer {
+	p := newTestPeer(t, a, kind, terms)
+	p.Join()
+	return p
+}
+
+func newTestPeer(t *testing.T, a *testAccount, kind Kind, terms PeerTerms) testPeer {
 	c, conn := new(testClient), new(recordingConn)
 	c.Init(100, kind, c, &Grant{Table: a.table}, false)
 	c.useConn(conn)
 	terms.LoopSubject, terms.Warn = LoopPrefix+"own", func(string, string, int, string, int) {}
-	p := testPeer{NewPeer(&c.Endpoint, terms), t, conn}
-	p.Join()
-	return p
+	return testPeer{NewPeer(&c.Endpoint, terms), t, conn}
 }
 
 // send handles input from the peer as one batch.

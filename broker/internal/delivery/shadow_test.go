@@ -54,3 +54,15 @@ func TestImporterForgetsAPeer(t *testing.T) {
 		t.Error("the importing account still has the peer")
 	}
 }
+
+// A reload can find a leaf node before the hub has sent its INFO. The leaf node would ignore an earlier LS+.
+func TestNothingIsAnnouncedDuringTheHandshake(t *testing.T) {
+	importer := newTestAccount()
+	addClient(t, importer, 1, connectLine+"SUB a.b 1\r\n")
+	leaf, imports := newTestPeer(t, newTestAccount(), KindLeafNode, PeerTerms{}), importInto(t, importer, "a.>", "a.>")
+	leaf.AnnounceLinks([]string{"help"}, imports)
+	leaf.expect()
+	leaf.Join()
+	leaf.AnnounceLinks([]string{"help"}, imports)
+	leaf.expect("LS+ $LDS.own", "LS+ help", "LS+ a.b")
+}
