@@ -7,46 +7,49 @@ import (
 	"vigil/internal/jsapi"
 )
 
-// A Durable reads every second message of a work queue, and another program has finished the others. Its first delivery
-// announces 50 more. After an outage, only 4 are pending. If the server has also forgotten that delivery, it has crashed
-// before it stored the others.
+// A Durable reads the odd messages of a work queue, and another program has finished the even ones. The second delivery
+// announces 50 more. After an outage, only 3 of them are left. If the server has also forgotten that delivery, it has crashed
+// before it stored the others. Otherwise they were removed.
 func TestCrashRemovesOnlyAnnouncedMessages(t *testing.T) {
-	for hasCrashed, wantLoss := range map[bool]bool{true: false, false: true} {
+	for _, hasCrashed := range []bool{true, false} {
 		now := time.Unix(100, 0)
 		stream := &jsapi.Stream{
-			Created: time.Unix(1, 0), Timestamp: now,
-			State: jsapi.StreamState{Messages: 10, FirstSeq: 1, LastSeq: 10},
+			Created: time.Unix(1, 0), Timestamp: now, Config: jsapi.StreamConfig{Retention: jsapi.WorkQueue},
+			State: jsapi.StreamState{Messages: 9, FirstSeq: 1, LastSeq: 9},
 		}
 		c := cursor{durable: true}
-		start := func(consumer *jsapi.Consumer) {
+		start := func(at jsapi.Position, pending uint64) {
+			consumer := &jsapi.Consumer{Name: "d", Delivered: at, AckFloor: at, NumPending: pending}
 			c.continueWith(stream, consumer, false, now)
 			c.consumerStarted(consumer, now)
+			c.durableStarted(consumer, false)
 		}
-		deliver := func(consumerSeq, streamSeq, pending uint64) {
-			c.handleDelivery(&jsapi.Delivery{Consumer: []byte("d"), ConsumerSeq: consumerSeq, StreamSeq: streamSeq, Times: 1, Pending: pending}, "", now)
+		deliver := func(n, pending uint64) {
+			d := jsapi.Delivery{Consumer: []byte("d"), ConsumerSeq: n, StreamSeq: 2*n - 1, Times: 1, Pending: pending}
+			if c.handleDelivery(&d, "ack", now) == newDelivery {
+				c.beginMessage(c.unacked.unhandled[0].storedID)
+				c.finishMessage()
+			}
 		}
-		start(&jsapi.Consumer{Name: "d", NumPending: 5})
-		deliver(1, 1, 50)
+		start(jsapi.Position{}, 5)
+		deliver(1, 4)
+		deliver(2, 50)
 		c.handleLoss(now)
 
-		stream.State = jsapi.StreamState{Messages: 4, FirstSeq: 3, LastSeq: 10}
 		if hasCrashed {
-			start(&jsapi.Consumer{Name: "d", NumPending: 5})
-			deliver(1, 1, 4)
+			start(jsapi.Position{Consumer: 1, Stream: 1}, 4)
+			deliver(2, 3)
 		} else {
-			at := jsapi.Position{Consumer: 1, Stream: 1}
-			start(&jsapi.Consumer{Name: "d", NumPending: 4, Delivered: at, AckFloor: at})
+			start(jsapi.Position{Consumer: 2, Stream: 3}, 3)
 		}
-		for n := range uint64(4) {
-			deliver(n+2, 2*n+3, 3-n)
-		}
+		deliver(3, 2)
+		deliver(4, 1)
+		deliver(5, 0)
+		stream.State = jsapi.StreamState{FirstSeq: 10, LastSeq: 9}
 		c.endCheck(c.beginCheck(now), stream, now)
-		var dropped int64
-		for _, r := range c.takeReports(now) {
-			dropped += r.dropped
-		}
-		if (dropped > 0) != wantLoss {
-			t.Errorf("crashed: %v; %d messages are reported as removed", hasCrashed, dropped)
+		reports := c.takeReports(now)
+		if len(reports) != 1 || (reports[0].dropped == 0) != hasCrashed {
+			t.Errorf("crashed: %v; the reports are %+v", hasCrashed, reports)
 		}
 	}
 }
