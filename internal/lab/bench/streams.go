@@ -229,6 +229,10 @@ func measureStoring(inFlight int) func(context.Context, *target, timing) (sample
 		if err == nil {
 			err = fault.Wait(ctx, timing.window)
 		}
+		// One sync of a busy disk can outlast the window, and the rate would be 0.
+		for err == nil && s.counted.Load() == watch.counted && time.Since(watch.began) < timing.stall {
+			err = fault.Wait(ctx, timing.window)
+		}
 		watch.stop(&result)
 		stopped.Store(true)
 		return result, errors.Join(err, s.c.SetReadDeadline(time.Now().Add(load.SetupTimeout)), <-failed)
