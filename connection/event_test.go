@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/client/clienterr"
 	"vigil/internal/humantime"
 )
 
@@ -23,6 +24,8 @@ func TestSentences(t *testing.T) {
 			Kind: EventLost, Server: "nats://a:1", Loss: loss, Unconfirmed: Tally{1, 9}},
 		"retrying: nats://a:1: attempt 2 in 80 ms (connection refused)": {Kind: EventRetrying, Server: "nats://a:1", At: at,
 			Next: at.Add(80 * time.Millisecond), Attempt: 2, Err: &Loss{Cause: CauseRefused}},
+		"retrying: nats://a:1: the server is back, and the client waits for the messages of the outage, for at most 35.00 s": {
+			Kind: EventRetrying, Server: "nats://a:1", At: at, Next: at.Add(35 * time.Second), Attempt: 9, Err: clienterr.ErrAwaitsQueued},
 		"resumed: nats://a:1: messages published from 03:04:05.678 to 03:04:08.878 may be missing": {Kind: EventResumed, Server: "nats://a:1",
 			DeafFrom: at, DeafTo: at.Add(3200 * time.Millisecond)},
 		"resumed: nats://b:1: no message was missed; queue groups may miss more, until the silent connection or its server's routes are closed": {

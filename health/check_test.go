@@ -27,6 +27,18 @@ func TestSuspect(t *testing.T) {
 	}
 }
 
+// While a client waits for the messages of an outage, readyz fails, and does not blame the server.
+func TestServerIsBack(t *testing.T) {
+	c := readiness([]connection.Report{{AttemptErr: clienterr.ErrAwaitsQueued, Status: connection.Status{
+		State: connection.StateReconnecting,
+		Loss:  &connection.Loss{Cause: connection.CauseHostGone},
+	}}})
+	one := c.Clients[0]
+	if c.Status != statusDeaf || one.Cause != "host_gone" || one.Attempt != "" || !strings.HasPrefix(one.Reason, "the server is back") {
+		t.Errorf("%+v", c)
+	}
+}
+
 // Only protectedz fails for a client that is not protected. All checks and the metrics show the state.
 func TestProtection(t *testing.T) {
 	const series = `vigil_client_protected{client="subscriber",name=""} `

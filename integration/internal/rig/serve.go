@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -23,6 +24,9 @@ const PingEnv = "VIGIL_INTEGRATION_PING"
 // FeedEnv makes the broker's process also publish numbers to this subject. So no network fault affects the publisher.
 // With ":1000" at the end, the messages have 1000 bytes.
 const FeedEnv = "VIGIL_INTEGRATION_FEED"
+
+// FeedIntervalEnv is the time between two of these numbers, such as "100ms". The default is NumberInterval.
+const FeedIntervalEnv = "VIGIL_INTEGRATION_FEED_INTERVAL"
 
 // serve runs the process that BrokerCommand starts.
 func serve(name string) int {
@@ -66,12 +70,13 @@ func feedFromWithin(addr, subject string, trust *tls.Config) {
 	subject, length, _ := strings.Cut(subject, ":")
 	size, _ := strconv.Atoi(length) // 0 if there is no length
 	padding := strings.Repeat("x", size)
+	interval, _ := time.ParseDuration(os.Getenv(FeedIntervalEnv)) // 0 is the default
 	for n := 0; ; n++ {
 		if err := pub.Publish(context.Background(), subject, fmt.Appendf(nil, "%d %s", n, padding)); err != nil {
 			fmt.Fprintln(os.Stderr, "feed:", err)
 			return
 		}
-		time.Sleep(NumberInterval) // paces the load
+		time.Sleep(cmp.Or(interval, NumberInterval)) // paces the load
 	}
 }
 

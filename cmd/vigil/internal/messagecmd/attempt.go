@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"vigil/internal/client/clienterr"
 	"vigil/internal/programs/cli"
 	"vigil/subscriber"
 )
@@ -33,6 +34,9 @@ func (a *lastAttempt) explain(err error) error {
 	e := a.retrying.Load()
 	if !errors.Is(err, errNoConnection) || e == nil || e.Err == nil {
 		return err
+	}
+	if errors.Is(e.Err, clienterr.ErrAwaitsQueued) {
+		return fmt.Errorf("%w; %v", err, e.Err)
 	}
 	return fmt.Errorf("%w; the last attempt to reconnect failed: %s", err, cli.Text(e.Err))
 }

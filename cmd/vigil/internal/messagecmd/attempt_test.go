@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"vigil/internal/client/clienterr"
 	"vigil/subscriber"
 )
 
@@ -20,6 +21,8 @@ func TestLastAttempt(t *testing.T) {
 	onEvent(subscriber.Event{Kind: subscriber.EventRetrying, Err: errors.New("Authorization Violation")})
 	want(errNoConnection, "no connection to the broker; the last attempt to reconnect failed: Authorization Violation")
 	want(errors.New("other"), "other")
+	onEvent(subscriber.Event{Kind: subscriber.EventRetrying, Err: clienterr.ErrAwaitsQueued})
+	want(errNoConnection, "no connection to the broker; the server is back, and the client waits for the messages of the outage")
 	onEvent(subscriber.Event{Kind: subscriber.EventRetrying}) // the next outage
 	want(errNoConnection, "no connection to the broker")
 }
