@@ -13,6 +13,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/integration/internal/rig"
+	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
@@ -51,13 +52,14 @@ func newRouted(t *testing.T, broker string) (*rig.Host, *fault.Router) {
 }
 
 // A router forgets a connection, but forwards new ones. The client detects that the broker answers on a new connection,
-// and uses that one at once.
+// and uses that one at once. Its reset does not pass, so nats-server keeps the old member of a queue group.
 func TestRouterForgetsTheConnection(t *testing.T) {
 	t.Parallel()
 	rig.Each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h, router := newRouted(t, broker)
 		l := rig.Listen(t, h, subscriber.Config{})
 		got := l.Collect(t, "numbers", "")
+		l.Collect(t, "jobs", "workers")
 		l.AwaitHeartbeat(t)
 		h.BeginFault()
 		testenv.Must(t, router.Evict())
@@ -67,6 +69,9 @@ func TestRouterForgetsTheConnection(t *testing.T) {
 		rig.CheckCause(t, "subscriber", lost, subscriber.CauseHostGone)
 		if resumed.Loss.Answering != h.URL() || resumed.Attempt != 1 {
 			t.Errorf("answering %q, attempt %d; %v", resumed.Loss.Answering, resumed.Attempt, lost.Event)
+		}
+		if keepsOldMember := broker != lab.Vigil; resumed.QueueGroupsAtRisk != keepsOldMember {
+			t.Errorf("QueueGroupsAtRisk is %t: %v", resumed.QueueGroupsAtRisk, resumed.Event)
 		}
 		t.Logf("%v; resumed %v later", lost.Event, resumed.At.Sub(lost.At))
 		f := rig.StartFeed(t, h, publisher.Config{}, "numbers", 1, 0)

@@ -18,6 +18,12 @@ func TestOutage(t *testing.T) {
 	}{
 		{"a single server pauses", Outage{HasSubs: true, IsRevived: true}, 0, false, false},
 		{"a single server restarts", Outage{Cause: gone, HasSubs: true, InGroups: true, HasMoved: true}, gap, false, false},
+		{"a NAT may have forgotten the old member", Outage{Cause: gone, HasSubs: true, InGroups: true}, gap, false, true},
+		{"the same without a queue group", Outage{Cause: gone, HasSubs: true}, gap, false, false},
+		{"the same at Vigil's broker", Outage{Cause: gone, HasSubs: true, InGroups: true, IsVigil: true}, gap, false, false},
+		{"the old member has survived", Outage{Cause: gone, HasSubs: true, InGroups: true, IsRevived: true}, 0, false, false},
+		{"a paused server gets the reset", Outage{Cause: connection.CauseFrozen, HasSubs: true, InGroups: true}, gap, false, false},
+		{"the server has closed the old member", Outage{Cause: closed, HasSubs: true, InGroups: true}, gap, false, false},
 		{"a pause in a cluster", Outage{HasPeers: true, HasSubs: true, IsRevived: true}, gap + 2*time.Second + spread, false, false},
 		{"a covered pause", Outage{HasPeers: true, HasSubs: true, IsRevived: true, IsCovered: true}, 0, false, false},
 		{"a publisher's pause", Outage{HasPeers: true, IsRevived: true}, 0, false, false},
