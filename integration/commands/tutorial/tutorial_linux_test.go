@@ -46,7 +46,8 @@ func TestTutorial(t *testing.T) {
 	}
 	r.broker.run(r.page.next("sh")[0])
 	r.killTheBroker()
-	r.freezeTheSubscriber()
+	r.askTheDoctor()
+	r.suspendTheSubscriber()
 	r.crashWithoutFIN()
 	r.crashWithConfirmed()
 	r.crashWithStream()
@@ -92,14 +93,29 @@ func (r *reader) killTheBroker() {
 }
 
 // docs/operations.md suggests this experiment.
-func (r *reader) freezeTheSubscriber() {
+func (r *reader) askTheDoctor() {
 	r.sub.press(ctrlZ)
 	r.sub.awaitPrompt()
 	const finding = "CRITICAL  orders.new: vigil sub is stale: it has not answered a PING"
 	testenv.Eventually(r.t, finding, func() bool { return strings.Contains(r.sub.run("sleep 1; vigil doctor orders.new"), finding) })
-	r.broker.await(`level=WARN msg="closed a stale client: it answered no PING"`)
 	r.sub.press("fg" + enter)
-	r.sub.await("lost: nats://127.0.0.1:4222: server error: 'Stale Connection'", "resumed:")
+	r.sub.await("[orders.new] order 1")
+}
+
+// The page's broker closes the subscriber after 30 s. This one needs 3 s.
+func (r *reader) suspendTheSubscriber() {
+	r.broker.interrupt()
+	r.sub.position = len(r.sub.text())
+	r.start([]string{"vigil broker --ping_interval 1s"})
+	r.sub.await("resumed:", "[orders.new] order 1")
+
+	r.sub.press(ctrlZ)
+	r.sub.awaitPrompt()
+	r.broker.await(r.page.next("text")...)
+	r.broker.await(`name="vigil sub"`)
+	r.sub.press("fg" + enter)
+	r.sub.await(r.page.next("text")...)
+	r.sub.await("[orders.new] order 1")
 	r.pub.interrupt()
 	r.sub.interrupt()
 	r.broker.interrupt()
