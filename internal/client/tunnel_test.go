@@ -13,9 +13,12 @@ import (
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
-// sshChannel behaves like a channel of an SSH connection. It has no deadlines, and its Close only sends a message: a Read
-// or Write in progress ends when the peer answers that.
-type sshChannel struct{ net.Conn }
+// sshChannel behaves like a channel of an SSH connection. It has no deadlines, and its Close only sends a message. That waits
+// for a Write in progress. A Read ends when the peer answers the message.
+type sshChannel struct {
+	net.Conn
+	writing chan struct{} // has a token during a write
+}
 
 var errNoDeadline = errors.New("deadline not supported")
 
@@ -23,7 +26,17 @@ func (sshChannel) SetDeadline(time.Time) error      { return errNoDeadline }
 func (sshChannel) SetReadDeadline(time.Time) error  { return errNoDeadline }
 func (sshChannel) SetWriteDeadline(time.Time) error { return errNoDeadline }
 
-func (c sshChannel) Close() error { return c.Conn.(interface{ CloseWrite() error }).CloseWrite() }
+func (c sshChannel) Write(b []byte) (int, error) {
+	c.writing <- struct{}{}
+	defer func() { <-c.writing }()
+	return c.Conn.Write(b)
+}
+
+func (c sshChannel) Close() error {
+	c.writing <- struct{}{}
+	defer func() { <-c.writing }()
+	return c.Conn.(interface{ CloseWrite() error }).CloseWrite()
+}
 
 // inDeadTunnel runs a test after the client has lost a server that it reaches through a tunnel. Its reader and its writer
 // both wait for that tunnel. The test must close the client.
@@ -39,7 +52,7 @@ func inDeadTunnel(t *testing.T, test func(r *rig)) {
 				return nil, err
 			}
 			context.AfterFunc(t.Context(), func() { nc.Close() })
-			return sshChannel{nc}, nil
+			return sshChannel{nc, make(chan struct{}, 1)}, nil
 		}
 		r.client = testenv.MustGet[*Client](t)(Connect(t.Context(), address, cfg))
 
