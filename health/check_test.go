@@ -29,13 +29,13 @@ func TestSuspect(t *testing.T) {
 
 // While a client waits for the messages of an outage, readyz fails, and does not blame the server.
 func TestServerIsBack(t *testing.T) {
-	c := readiness([]connection.Report{{AttemptErr: clienterr.ErrAwaitsQueued, Status: connection.Status{
-		State: connection.StateReconnecting,
-		Loss:  &connection.Loss{Cause: connection.CauseHostGone},
-	}}})
-	one := c.Clients[0]
-	if c.Status != statusDeaf || one.Cause != "host_gone" || one.Attempt != "" || !strings.HasPrefix(one.Reason, "the server is back") {
-		t.Errorf("%+v", c)
+	for state, waits := range map[connection.State]bool{connection.StateReconnecting: true, connection.StateClosed: false} {
+		status := connection.Status{State: state, Loss: &connection.Loss{Cause: connection.CauseHostGone}}
+		c := readiness([]connection.Report{{AttemptErr: clienterr.ErrAwaitsQueued, Status: status}})
+		one := c.Clients[0]
+		if c.Status != statusDeaf || one.Cause != "host_gone" || one.Attempt != "" || strings.HasPrefix(one.Reason, "the server is back") != waits {
+			t.Errorf("%+v", c)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/wire"
 )
 
 func clusterInfo(id string) string {
@@ -89,6 +90,18 @@ func TestChangeOfServersNamesItsRisks(t *testing.T) {
 				t.Errorf("at %v: %v", e.At, e)
 			}
 		})
+	}
+}
+
+// A NAT may have forgotten the silent connection. Only nats-server still sends a share to its member of a queue group.
+func TestNewConnectionToTheSameServerNamesItsRisk(t *testing.T) {
+	for _, isVigil := range []bool{false, true} {
+		old := &server{peer: &peer{}, info: &wire.InfoLine{ReportsSilence: isVigil}}
+		old.Activity = liveness.NewActivity(time.Now())
+		g := gap{server: old, outage: liveness.Outage{Cause: connection.CauseHostGone, HasSubs: true, InGroups: true}}
+		if e := g.resumed(new(server), time.Now()); e.QueueGroupsAtRisk == isVigil {
+			t.Errorf("the server is Vigil's broker: %t, and QueueGroupsAtRisk is the same", isVigil)
+		}
 	}
 }
 
