@@ -221,6 +221,35 @@ func TestObjectivePeerPauses(t *testing.T) {
 	}
 }
 
+// Two long silences slow the detection down. They are forgotten within two days, also while data leaves no time for probes.
+func TestObjectiveForgetsLongSilences(t *testing.T) {
+	const within, trip = 5 * time.Second, 20 * time.Millisecond
+	for name, pass := range map[string]func(d *objective, now time.Time) time.Time{
+		"idle": func(d *objective, now time.Time) time.Time { return attend(d, now, 1, after(trip)) },
+		"busy": func(d *objective, now time.Time) time.Time {
+			d.Heard(now.Add(time.Second))
+			return now.Add(time.Second)
+		},
+	} {
+		d := Objective{Within: within}.Detector(epoch).(*objective)
+		now := attend(d, epoch, 1000, after(trip))
+		for range 2 {
+			longest := time.Duration(d.config().Probes)*d.config().Interval - trip
+			now = attend(d, now, 1, after(longest))
+		}
+		now = attend(d, now, chooseEvery, after(trip))
+		if p := d.Promise(); p.Bound <= within {
+			t.Fatalf("%s: the silences have had no effect: %+v", name, p)
+		}
+		for end := now.Add(48 * time.Hour); now.Before(end); {
+			now = pass(d, now)
+		}
+		if p := d.Promise(); p.Bound > within {
+			t.Errorf("%s: after two days, the promise is %+v", name, p)
+		}
+	}
+}
+
 // Answers that were late because this process was stopped are not measured.
 func TestObjectiveIgnoresLocalPauses(t *testing.T) {
 	for _, name := range []string{"Step first", "read first", "Resumed"} {

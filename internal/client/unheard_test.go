@@ -75,6 +75,31 @@ func TestBrokerReportsThatItReceivesNothing(t *testing.T) {
 	})
 }
 
+// After a cut of 5 s, the broker's data arrives first. TCP may need as long again to send our PINGs, so the broker's true
+// reports show no new fault. A later one does, even after a silence of an hour.
+func TestReportsAfterARecovery(t *testing.T) {
+	for silence, lenient := range map[time.Duration]time.Duration{5 * time.Second: 5 * time.Second, time.Hour: 2 * time.Minute} {
+		bubbleOf(t, Config{}, func(p *peer) { p.info.ReportsSilence = true }, func(r *rig) {
+			c, cutAt := r.peer.conn(0), time.Now()
+			report := func(d time.Duration) {
+				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
+					c.send(string(wire.AppendPing(nil, time.Since(cutAt))))
+				}
+			}
+			c.set(true, false)
+			r.net.Cut(address)
+			time.Sleep(silence)
+			r.net.Heal(address)
+			report(lenient)
+			r.wantKinds("while TCP may need time", "connected, suspect, lost, resumed")
+			report(2 * time.Second)
+			if e := r.last(connection.EventLost); e.Loss.Cause != connection.CauseUnheard {
+				t.Errorf("%v after a silence of %v, the last loss is: %v", lenient, silence, e)
+			}
+		})
+	}
+}
+
 // An old report of the broker, or one about a time in which the client sent nothing, does not end the connection.
 func TestOldReportThatBrokerReceivesNothing(t *testing.T) {
 	mutualBubble(t, func(r *rig) {

@@ -177,3 +177,27 @@ func TestLoad(t *testing.T) {
 		}
 	})
 }
+
+// The calls of an outage empty the pool. A minute later, a lost request is repeated as soon as on a new connection.
+func TestPoolFillsWithoutCalls(t *testing.T) {
+	run(t, "after an outage", func(t *testing.T, c *fakeConn) {
+		for range 3 {
+			if c.do(time.Second, after(time.Hour, nil)) == nil {
+				t.Fatal("a call to a dead service has succeeded")
+			}
+		}
+		time.Sleep(time.Minute)
+
+		var attempts atomic.Int64
+		began := time.Now()
+		err := c.do(time.Second, func(ctx context.Context) error {
+			if attempts.Add(1) == 1 {
+				return after(time.Hour, nil)(ctx)
+			}
+			return nil
+		})
+		if took := time.Since(began); err != nil || took > 2*wait {
+			t.Errorf("the call has ended after %v with %v", took, err)
+		}
+	})
+}
