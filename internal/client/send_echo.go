@@ -25,10 +25,11 @@ type echoCheck struct {
 // just reached a limit may drop a single message.
 const maxEchoesLost = 2
 
-// handleMessage is the handler of the inbox.
-func (e *echoCheck) handleMessage(op *wire.Op) {
+// receiveEcho is the handler of the inbox.
+func (cl *Client) receiveEcho(op *wire.Op) {
+	cl.Uncount()
 	if n, err := strconv.ParseUint(string(op.Payload()), 10, 64); err == nil {
-		e.lastReturned.Store(n)
+		cl.echo.lastReturned.Store(n)
 	}
 }
 

@@ -21,9 +21,10 @@ func TestHub(t *testing.T) {
 	if len(got) != maxQueuedEvents || got[0].Missed != 11 || got[0].Attempt != 11 || got[len(got)-1].Kind != connection.EventClosed {
 		t.Errorf("%d events, first %+v, last %v", len(got), got[0], got[len(got)-1])
 	}
-	for e := range h.Seq(t.Context()) {
+	h.Each(t.Context(), h.Add(), func(e connection.Event) bool {
 		t.Errorf("event %v after the end", e)
-	}
+		return true
+	})
 }
 
 // The messages in Event.AtRisk are limited for all queued events together. The newest events keep theirs.
