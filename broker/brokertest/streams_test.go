@@ -66,3 +66,31 @@ func storeThroughFaults(t *testing.T) {
 		}
 	}
 }
+
+// After the restart, the commit of the message waits for a task of the stream with MaxAge. If JetStream's loop did not sleep
+// meanwhile, virtual time would stand still, and this test would never end.
+func TestRestartWithMaxAgeInVirtualTime(t *testing.T) {
+	watchdog := time.AfterFunc(testenv.Patience, func() { panic("virtual time stands still") })
+	defer watchdog.Stop()
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial}))
+		defer pub.Close()
+		for _, stream := range []publisher.StreamConfig{
+			{Name: "ORDERS", Subjects: []string{"orders"}},
+			{Name: "LOGS", Subjects: []string{"logs"}, MaxAge: time.Hour},
+		} {
+			_, err := pub.EnsureStream(t.Context(), stream)
+			testenv.Must(t, err)
+		}
+		b.Crash(t)
+		time.Sleep(3 * time.Second)
+		b.Restart(t)
+		b.Publish(t, "orders", []byte("3 apples"))
+		time.Sleep(time.Second)
+		stored, err := pub.Store(t.Context(), "orders", []byte("2 pears"))
+		if err != nil || stored.Sequence != 2 {
+			t.Errorf("the next message: %+v, %v", stored, err)
+		}
+	})
+}
