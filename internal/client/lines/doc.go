@@ -3,6 +3,9 @@
 // three has a driver, which passes events to a Machine and carries out its actions. Messages never
 // pass through the machine: see merge.Set.
 //
+// To learn the machine from its behaviour, read the transcripts in testdata: power-loss.txt, hang.txt
+// and short-outage.txt. Each one has the events and actions of a fault at a single server.
+//
 // # Words
 //
 //	own line     The connection on which the program publishes.

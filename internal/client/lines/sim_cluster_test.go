@@ -44,7 +44,11 @@ func (s *server) isDown() bool   { return s.has(kill, powerLoss) }
 func (s *server) isPaused() bool { return s.has(pause, pauseEndsRoutes) }
 
 func (s *server) info() lines.Server {
-	return lines.Server{ServerID: s.id, Cluster: "cluster", InLameDuck: s.has(lameDuck)}
+	info := lines.Server{ServerID: s.id, InLameDuck: s.has(lameDuck)}
+	if !s.script.has(singleServer) {
+		info.Cluster = "cluster"
+	}
+	return info
 }
 
 // newProcess forgets all connections.

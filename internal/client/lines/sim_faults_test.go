@@ -108,9 +108,10 @@ func (w *world) begin(f fault) {
 	i.isAlone = !slices.ContainsFunc(w.script.faults, func(g fault) bool { return g != f && g.at < f.judgedAt() && f.at < g.judgedAt() })
 	i.since, i.until = f.at, f.settledAt()
 	for _, earlier := range w.incidents {
-		if f.at < earlier.until && f.harmsRoutes() && earlier.harmsRoutes() {
+		haveSameEffect := f.harmsRoutes() && earlier.harmsRoutes() || w.script.has(singleServer)
+		if f.at < earlier.until && haveSameEffect {
 			i.since = min(i.since, earlier.since)
-			if f.is(isolate, stallRoute) { // TCP's backoff continues
+			if f.is(isolate, stallRoute, cut, cutUp, cutDown) { // TCP's backoff continues
 				i.until = f.settledAt() + f.at - i.since
 			}
 			earlier.until = max(earlier.until, i.until)

@@ -164,6 +164,9 @@ func (w *world) mayMiss(m *message) bool {
 			return true
 		}
 	}
+	if w.script.has(singleServer) {
+		return false
+	}
 	return !m.isKnown() && (w.mayLackRoute(m) || w.isHiddenByOtherFault(m))
 }
 

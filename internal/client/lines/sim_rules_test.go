@@ -48,7 +48,6 @@ func (w *world) emit(e connection.Event) {
 		}),
 			"worse", "a server without a fault is lost")
 		w.lost, text = c, "lost "+c.info.ID
-		w.logf("  %v", e.Loss.Cause)
 	case connection.EventResumed:
 		w.require(e.DeafTo.After(e.DeafFrom) || !w.isCountUncertain(), "count", "no window, although equal messages were flowing")
 		text = "resumed at " + c.info.ID
@@ -93,16 +92,8 @@ func (w *world) checkProgress() {
 	w.require(w.steps < 1000+int(w.elapsed/ms), "idle", "more than one step in a millisecond")
 }
 
-var actionNames = map[lines.ActionKind]string{
-	lines.Search: "Search", lines.Leave: "Leave", lines.CloseOwn: "CloseOwn", lines.CloseSpare: "CloseSpare", lines.Promote: "Promote",
-	lines.Recheck: "Recheck",
-}
-
 // checkAction is called at the moment of the decision.
 func (h *host) checkAction(a lines.Action) {
-	if name, ok := actionNames[a.Kind]; ok {
-		h.logf("  %s", name)
-	}
 	switch a.Kind {
 	case lines.Ping:
 		h.require(h.driver.hasLine(a.Side), "actions", "Ping on a line that has ended")
@@ -135,6 +126,8 @@ func (h *host) checkReasonToEnd(loss *connection.Loss) {
 		h.require(!isSplit || !slices.Contains(h.publishers, c.server), "worse", "a server is left for one that lacks its messages")
 	case h.wasFull:
 	default:
+		isOnlyServerPaused := h.script.has(singleServer) && last.isAlone && c.server.isPaused()
+		h.require(!h.config.Adopts || !isOnlyServerPaused, "worse", "a client leaves its only server during a pause")
 		h.require(!c.isRecovering(loss), "worse", "a line is closed that works again")
 		h.require(h.config.Adopts || h.search == nil || !h.search.isRefused, "worse", "a line is closed although no login works")
 		wasCutOver := last.is(cut, cutUp, cutDown, isolate) && epoch.Add(last.at+last.length).Before(loss.At)
@@ -159,6 +152,9 @@ func (h *host) checkExit(loss *connection.Loss) {
 	h.require(!hasStuckData || isReset, "worse", "the old socket can send its data after the cut")
 }
 
+// maxRestartWait is the time in which a host must use a single server that has restarted.
+const maxRestartWait = 3 * sec
+
 // expectReaction checks how soon the host reacts to a single fault.
 func (w *world) expectReaction(i *incident) {
 	h, c := w.host, i.own
@@ -179,6 +175,13 @@ func (w *world) expectReaction(i *incident) {
 			within(4500*ms, "still protected", func() bool { return h.protection.State != connection.Protected || h.spare != second })
 		}
 	case !i.hits(c.server):
+	case w.script.has(singleServer):
+		if i.is(powerLoss, cut, cutDown, kill, pause) {
+			within(2*sec, "not lost", func() bool { return w.lost != nil })
+		}
+		if i.isAlone && i.is(powerLoss, kill, lameDuck) {
+			w.after(i.length+maxRestartWait, func() { w.require(hasMoved(), "late", "not resumed after the restart") })
+		}
 	case i.is(powerLoss, isolate, cut, cutDown, kill):
 		within(2*sec, "not lost", func() bool { return w.lost != nil || h.own != c })
 		within(4*sec, "not resumed", hasMoved)

@@ -51,9 +51,11 @@ const (
 	// Random scripts do not have these.
 	slowUpload // after a cut, a large message is ahead of the PINGs
 	publishing // the host publishes a message every 20 ms, on average
+
+	singleServer // server a is in no cluster; only randomSingleScript has this
 )
 
-var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload publishing")
+var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload publishing singleServer")
 
 func (s *script) has(o option) bool { return s.with&o != 0 }
 func (s *script) hasAlways() bool   { return s.host == redundant || s.host == guardSubscribe }
@@ -88,6 +90,28 @@ func randomScript(seed uint64) script {
 		if r.IntN(3) == 0 {
 			s.faults, s.with, s.route = []fault{{at, pauseEndsRoutes, own, 2*sec + upTo(r, 2*sec)}}, s.with|fastFlow, 50*ms
 		}
+	}
+	return s
+}
+
+// randomSingleScript has no second line and no faults of routes.
+func randomSingleScript(seed uint64) script {
+	r := rand.New(rand.NewPCG(seed, 2))
+	s := script{
+		seed: seed, host: oneOf(r, subscriber, subscriber, subscriber, publisher, guardOption, proxy),
+		link: oneOf(r, ms, ms, 10*ms, 50*ms), publishers: "a", with: singleServer,
+	}
+	for _, o := range []option{quietSub, shortSubs, queueGroup, noTCPInfo, idleEnd, noPausedWait} {
+		if r.IntN(6) == 0 {
+			s.with |= o
+		}
+	}
+	at := upTo(r, 4*sec)
+	for range 1 + r.IntN(3) {
+		kind := oneOf(r, pause, pause, powerLoss, powerLoss, kill, lameDuck, cut, cut, cutUp, cutDown, slowProgram, lateDriver, refuseLogins)
+		f := fault{at, kind, own, anyLength(r)}
+		s.faults = append(s.faults, f)
+		at = oneOf(r, f.judgedAt(), f.at+upTo(r, f.length+sec))
 	}
 	return s
 }

@@ -64,6 +64,7 @@ func (f *finder) try(s *server) {
 	isWanted := func() bool { return f.found != nil && f.runs == run }
 	fail := func(o search.Outcome) {
 		if isWanted() {
+			f.logf("an attempt at %s fails", s.id.Address)
 			f.plan.Fail(s.id.Address, o, f.now())
 			f.beginDue()
 		}

@@ -1,7 +1,8 @@
 package lines_test
 
-// The simulation runs the real machine, merges, search plan and detectors against a model of a cluster, in one goroutine
-// and in virtual time. The drivers are models, too, so it tests neither their locks nor their protocols.
+// The simulation runs the real machine, merges, search plan and detectors against a model of a cluster or a single
+// server, in one goroutine and in virtual time. The drivers are models, too, so it tests neither their locks nor their
+// protocols.
 //
 //	script, faults, load     what happens in a run
 //	clock, cluster, conn     time, TCP, servers and routes
@@ -10,9 +11,11 @@ package lines_test
 //	rules, messages          what must be true
 //	limits                   where the product does not keep a rule
 //	cases                    named scripts; paste that of a failure there
+//	transcripts              three runs at a single server, to read in testdata
 //	mistakes                 shows that the simulation can fail
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -31,12 +34,14 @@ var (
 )
 
 func TestSimulation(t *testing.T) {
-	n := *schedules
-	if n == 0 {
-		n = testenv.Pick[uint64](30, 5000, 20_000)
-	}
+	t.Run("cluster", func(t *testing.T) { simulate(t, testenv.Pick[uint64](30, 5000, 20_000), randomScript) })
+	t.Run("single server", func(t *testing.T) { simulate(t, testenv.Pick[uint64](30, 2000, 20_000), randomSingleScript) })
+}
+
+func simulate(t *testing.T, n uint64, scriptOf func(seed uint64) script) {
+	n = cmp.Or(*schedules, n)
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
-		if w := run(randomScript(seed)); w.broken != "" {
+		if w := run(scriptOf(seed)); w.broken != "" {
 			t.Fatalf("seed %d breaks the rule %q:\n%v", seed, w.broken, shrink(w).transcript())
 		}
 	}
@@ -115,7 +120,10 @@ func run(s script) (w *world) {
 
 func (w *world) startCluster() {
 	n := 3
-	if w.script.has(twoServers) {
+	switch {
+	case w.script.has(singleServer):
+		n = 1
+	case w.script.has(twoServers):
 		n = 2
 	}
 	for i := range n {
