@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -88,6 +89,27 @@ func TestParticipantLearnsOfAStaleLeafNode(t *testing.T) {
 	})
 	if closed := testenv.Await(t, "the close", w.silent); closed != reader && reader != 0 {
 		t.Errorf("client %d is reported, want %d", closed, reader)
+	}
+}
+
+// nats-server's kernel would hold this much for the client. So the client's consumers must wait for it.
+func TestParticipantLearnsOfACloseForTheWriteDeadline(t *testing.T) {
+	w := &silenceWatcher{silent: make(chan uint64, 1)}
+	b := start(t, broker.Config{Participants: []broker.Participant{w}, WriteDeadline: 100 * time.Millisecond, PingInterval: time.Hour})
+	socket := testenv.MustGet[net.Conn](t)(net.Dial("tcp", b.Addr().String()))
+	defer socket.Close()
+	testenv.Must(t, socket.(*net.TCPConn).SetReadBuffer(4096))
+	reader := newRaw(t, socket)
+	reader.write("CONNECT " + quiet + "\r\nSUB prices 1\r\nPING\r\n")
+	reader.linesUntil(t, "PONG")
+	id := w.account.Subscriber([]byte("prices"), false)
+
+	nc := dialNATS(t, b)
+	for range 35 {
+		testenv.Must(t, nc.Publish("prices", make([]byte, 100_000)))
+	}
+	if closed := testenv.Await(t, "the close", w.silent); closed != id {
+		t.Errorf("client %d is reported, want %d", closed, id)
 	}
 }
 

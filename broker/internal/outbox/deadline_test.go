@@ -203,6 +203,9 @@ func TestWriteDeadlineOfBusyClient(t *testing.T) {
 			if took := time.Since(begun); reason != closing.SlowDeadline || took != c.want {
 				t.Errorf("%s: ended as %q after %v, want %v", c.name, reason, took, c.want)
 			}
+			if isEarly := c.later < busyBacklog; q.FailedEarly() != isEarly {
+				t.Errorf("%s: FailedEarly is %t", c.name, q.FailedEarly())
+			}
 		})
 	}
 }
