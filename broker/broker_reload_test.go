@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bufio"
+	"context"
 	"io"
 	"net"
 	"strings"
@@ -154,4 +155,37 @@ func outputUpToPong(t *testing.T, conn net.Conn) (output string) {
 		}
 		output += line
 	}
+}
+
+// slowFinder is a Login whose search for an account calls a function first.
+type slowFinder struct{ first func() }
+
+func (slowFinder) Login(context.Context, *Credentials) (*User, error) {
+	return &User{Account: "SHOP"}, nil
+}
+
+func (f slowFinder) FindAccount(context.Context, string) (*FoundAccount, error) {
+	f.first()
+	return new(FoundAccount), nil
+}
+
+// The client has credentials by then, but not yet its account. The reload must not take that for a change of the account.
+func TestReloadDuringALogin(t *testing.T) {
+	fetching, reloaded := make(chan struct{}), make(chan struct{})
+	b := startTest(t, Config{Login: slowFinder{sync.OnceFunc(func() {
+		close(fetching)
+		<-reloaded
+	})}})
+	go func() {
+		defer close(reloaded)
+		<-fetching
+		b.reloading.Lock()
+		defer b.reloading.Unlock()
+		b.reauthorizeLocked(b.settings.Load(), everyAccount) // the rest of Reload would wait for FindAccount
+	}()
+	conn := testenv.MustGet[net.Conn](t)(net.Dial("tcp", b.Addr().String()))
+	defer conn.Close()
+	testenv.Must(t, conn.SetDeadline(time.Now().Add(testPatience)))
+	rawFlush(t, conn, `CONNECT {"verbose":false,"user":"shop","pass":"secret"}`+"\r\n")
+	rawFlush(t, conn, "")
 }
