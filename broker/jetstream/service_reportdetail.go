@@ -17,6 +17,7 @@ func consumerDetail(c *streamConsumer, stream *service.StreamDetail) service.Con
 	info := c.infoWithoutConfig()
 	info.Cluster = stream.Cluster
 	info.Delivery = service.DeliverySettings{Subject: c.Config.DeliverSubject, MaxAckPending: c.Config.MaxAckPending,
+		Durable: c.Config.Durable, AckPolicy: c.Config.AckPolicy, MaxDeliver: c.Config.MaxDeliver,
 		AckWait: c.Config.AckWait, PriorityPolicy: c.Config.PriorityPolicy}
 	return info
 }

@@ -1,15 +1,18 @@
 package jetstream
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
+	"vigil/broker/internal/service"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -82,4 +85,48 @@ func TestMonitoringAtALimit(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Dashboards divide the stored bytes by max_storage. Without max_file_store, the disk is the limit.
+func TestLimitForStorageInMonitoring(t *testing.T) {
+	for _, maxDisk := range []int64{0, 10_000} {
+		streams := New(Config{Dir: t.TempDir(), MaxDisk: maxDisk})
+		b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{streams}})
+		testenv.Must(t, err)
+		defer stop(t, b)
+		js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+		testenv.Must(t, err)
+		_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"})
+		testenv.Must(t, err)
+		_, err = js.Publish(t.Context(), "S", []byte("3 apples"))
+		testenv.Must(t, err)
+
+		r := streams.(service.StreamReporter).ReportStreams(service.StreamQuery{})
+		if r.DiskFree < 0 {
+			t.Skip("this system does not report its free disk space")
+		}
+		if want := cmp.Or(maxDisk, int64(r.Disk)+r.DiskFree); r.Disk == 0 || r.Config.MaxDisk != want {
+			t.Errorf("MaxDisk %d: %d of %d bytes are used, want a limit of %d", maxDisk, r.Disk, r.Config.MaxDisk, want)
+		}
+	}
+}
+
+// A watch replaces its ordered consumer after an outage. The old one then waits without a subscriber, and is not stuck.
+func TestPageIgnoresAReplacedConsumer(t *testing.T) {
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{New(Config{})}})
+	testenv.Must(t, err)
+	defer stop(t, b)
+	js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+	testenv.Must(t, err)
+	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage})
+	testenv.Must(t, err)
+	_, err = js.Publish(t.Context(), "S", nil)
+	testenv.Must(t, err)
+	for _, durable := range []string{"", "billing"} {
+		_, err = stream.CreatePushConsumer(t.Context(), jetstream.ConsumerConfig{
+			Durable: durable, DeliverSubject: "gone", AckPolicy: jetstream.AckNonePolicy, MaxDeliver: 1, InactiveThreshold: time.Hour,
+		})
+		testenv.Must(t, err)
+	}
+	awaitSummary(t, b.MonitorAddr().String(), "warning", "1 client: 1 stuck consumer")
 }

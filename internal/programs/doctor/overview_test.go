@@ -197,6 +197,21 @@ func TestLosses(t *testing.T) {
 	}
 }
 
+// A load balancer connects and resets every second. Only a connection that was used is a lost client.
+func TestPortChecksAreNoLosses(t *testing.T) {
+	o := NewSurvey(manyClients(noon, 100, func(i int, c *Client) {
+		ended := noon.Add(-time.Duration(i) * time.Second)
+		c.Stop, c.Reason = &ended, []string{"Read Error", "Write Error"}[i%2]
+		c.Name, c.Subs = "", nil
+		if i == 99 {
+			c.InMsgs = 1
+		}
+	}), nil).Overview("", 0)
+	if len(o.Losses) != 1 || o.Losses[0].Clients != 1 {
+		t.Errorf("%s: %+v", o.Summary, o.Losses)
+	}
+}
+
 func TestRates(t *testing.T) {
 	var r Rates
 	note := func(after time.Duration, messages map[string]int64) {
