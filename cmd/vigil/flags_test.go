@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"vigil/cmd/vigil/internal/proxycmd"
+	"vigil/internal/testsupport/testenv"
 )
 
 // A flag adds up if its help describes a list. For the others, the last value wins.
@@ -34,4 +37,40 @@ func TestEachFlagOfTheProxyHasAVariable(t *testing.T) {
 			t.Errorf("--%s: %s", f.Name, f.Usage)
 		}
 	})
+}
+
+func TestCorrectFlags(t *testing.T) {
+	const same = ""
+	for line, want := range map[string]string{
+		"sub jobs -queue workers":            "sub jobs --queue workers",
+		"reply jobs -queue=workers":          "reply jobs --queue=workers",
+		"stream add S -subjects a -server b": "stream add S --subjects a --server b",
+		"broker -config nats.conf":           "broker --config nats.conf",
+		"sub jobs --durable --all":           "sub jobs --durable",
+		"sub jobs -durable -all":             "sub jobs --durable",
+		"sub jobs -q -t":                     "sub jobs -q",
+		"sub jobs --durable=--all":           same,
+		"sub jobs --queue -workers":          same,
+		"sub jobs -qworkers":                 same,
+		"sub jobs --durable":                 same,
+		"pub jobs x --user --password":       same,
+		"pub jobs x --password -quiet":       same,
+		"pub jobs -- -quiet":                 same,
+		"pub jobs -":                         same,
+		"unknown -queue":                     same,
+	} {
+		got := strings.Join(correctFlags(rootCommand(), strings.Fields(line)), " ")
+		if want = cmp.Or(want, line); got != want {
+			t.Errorf("vigil %s is read as %q, want %q", line, got, want)
+		}
+	}
+}
+
+// The consumer would get the name --all. In a work queue, it would lock the real worker out.
+func TestFlagIsNoNameOfAConsumer(t *testing.T) {
+	p := newShell(t).start("sub jobs --durable --all --server nats://127.0.0.1:" + strconv.Itoa(testenv.Port(t)))
+	_ = p.cmd.Wait()
+	if status := p.cmd.ProcessState.ExitCode(); status != 2 {
+		t.Errorf("the status is %d, want 2", status)
+	}
 }
