@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -94,6 +95,9 @@ func TestParticipantLearnsOfAStaleLeafNode(t *testing.T) {
 
 // nats-server's kernel would hold this much for the client. So the client's consumers must wait for it.
 func TestParticipantLearnsOfACloseForTheWriteDeadline(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only on Linux does the broker limit the unsent data in the kernel")
+	}
 	w := &silenceWatcher{silent: make(chan uint64, 1)}
 	b := start(t, broker.Config{Participants: []broker.Participant{w}, WriteDeadline: 100 * time.Millisecond, PingInterval: time.Hour})
 	socket := testenv.MustGet[net.Conn](t)(net.Dial("tcp", b.Addr().String()))
