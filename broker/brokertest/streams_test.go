@@ -68,9 +68,9 @@ func storeThroughFaults(t *testing.T) {
 }
 
 // After the restart, the commit of the message waits for a task of the stream with MaxAge. If JetStream's loop did not sleep
-// meanwhile, virtual time would stand still, and this test would never end.
+// meanwhile, virtual time would not advance, and this test would never end.
 func TestRestartWithMaxAgeInVirtualTime(t *testing.T) {
-	watchdog := time.AfterFunc(testenv.Patience, func() { panic("virtual time stands still") })
+	watchdog := time.AfterFunc(testenv.Patience, func() { panic("virtual time does not advance") })
 	defer watchdog.Stop()
 	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
