@@ -44,11 +44,14 @@ func TestTourOfTheCoreFiles(t *testing.T) {
 		}
 		file := words[0]
 		for _, w := range words[1:] {
-			if path.Ext(w) == ".go" {
+			switch {
+			case path.Ext(w) != ".go":
+				checkDeclared(t, w, file)
+			case strings.HasPrefix(w, "internal/"):
+				file = w
+			default:
 				file = path.Join(path.Dir(file), w)
-				continue
 			}
-			checkDeclared(t, w, file)
 		}
 	}
 }
