@@ -1,13 +1,17 @@
 package guard_test
 
 import (
+	"fmt"
+	"reflect"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
 // nats.go removes a server that has reached MaxReconnects from its list, and continues with the others.
@@ -36,4 +40,43 @@ func TestOneServerReachesMaxReconnects(t *testing.T) {
 			t.Errorf("limit %d: closed without a reason when the last server was gone", limit)
 		}
 	}
+}
+
+// preferFirst is a nats.ReconnectToServer that chooses the other server after three attempts at url. It uses reflection,
+// because the oldest nats.go lacks that option.
+func preferFirst(url string) nats.Option {
+	return func(o *nats.Options) error {
+		callback := reflect.ValueOf(o).Elem().FieldByName("ReconnectToServerCB")
+		callback.Set(reflect.MakeFunc(callback.Type(), func(args []reflect.Value) []reflect.Value {
+			first, other := args[0].Index(0), args[0].Index(1)
+			if first.FieldByName("URL").Interface().(fmt.Stringer).String() != url {
+				first, other = other, first
+			}
+			if first.FieldByName("Reconnects").Int() < 3 {
+				return []reflect.Value{first.Addr(), reflect.ValueOf(time.Second)}
+			}
+			return []reflect.Value{other.Addr(), reflect.ValueOf(time.Second)}
+		}))
+		return nil
+	}
+}
+
+// The guard does not count early attempts towards MaxReconnects. But a program's callback must see them.
+func TestCallbackLeavesADeadServer(t *testing.T) {
+	needServerChoice(t)
+	virtualtime.Test(t, func(t *testing.T) {
+		network := new(memoryNetwork)
+		first, second := network.start(t), network.start(t)
+		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(first.URL()+","+second.URL(), nats.SetCustomDialer(network),
+			nats.DontRandomize(), preferFirst(first.URL()), guard.Option(guard.Config{})))
+		defer nc.Close()
+		time.Sleep(time.Second)
+		ended := nc.StatusChanged(nats.CONNECTED, nats.CLOSED)
+		first.Crash(t)
+		crashedAt := time.Now()
+		<-ended
+		if took := time.Since(crashedAt); nc.ConnectedUrl() != second.URL() || took > 20*time.Second {
+			t.Errorf("connected to %q after %v, want the second server within 20 s", nc.ConnectedUrl(), took)
+		}
+	})
 }
