@@ -79,10 +79,11 @@ func (s streamSpace) refusal(name string) *Finding {
 		}
 		return &Finding{Level: level, Kind: kindStream, Text: fmt.Sprintf("stream %s %s new messages: %s", name, verb, why), Remedy: remedy}
 	}
-	makeRoom := "raise that limit, or remove messages"
+	shrink := "remove messages"
 	if s.Retention == "workqueue" { // all its messages are unfinished jobs
-		makeRoom = "raise that limit, or let workers finish jobs"
+		shrink = "let workers finish jobs"
 	}
+	makeRoom := "raise that limit, or " + shrink
 	keepsOld := s.Discard == "new"
 	mayReplace := s.MaxPerSubject > 0 // a full stream still accepts a message that replaces one with its subject
 	own := quota{s.bytes, s.MaxBytes}
@@ -94,7 +95,8 @@ func (s streamSpace) refusal(name string) *Finding {
 	case keepsOld && s.messages > 0 && own.lacks(s.nextSize()):
 		return finding(own.isReached() && !mayReplace, "it uses "+own.String()+" (max_bytes), and discard is new", makeRoom)
 	case s.server.isReached(): // the last message may end above this limit
-		return finding(s.server.used > s.server.limit, "the streams of its server use "+s.server.String(), makeRoom)
+		remedy := "free space on the server, raise that limit if you have set one, or " + shrink // it may be the disk's size
+		return finding(s.server.used > s.server.limit, "the streams of its server use "+s.server.String(), remedy)
 	case s.account.lacks(s.nextSize() * max(s.Replicas, 1)):
 		return finding(s.account.isReached(), "the streams of its account use "+s.account.String(), makeRoom)
 	}

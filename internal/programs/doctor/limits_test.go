@@ -23,6 +23,14 @@ func TestNoRemedyRemovesJobs(t *testing.T) {
 	}
 }
 
+// Without a setting, a server reports the size of its disk as its limit.
+func TestRemedyForAFullServer(t *testing.T) {
+	s := streamSpace{server: quota{used: 2, limit: 1}}
+	if remedy := s.refusal("ORDERS").Remedy; !strings.HasPrefix(remedy, "free space") {
+		t.Errorf("the remedy is %q", remedy)
+	}
+}
+
 func TestStreamLimits(t *testing.T) {
 	for _, tc := range []struct {
 		config, account string // JSON keys; the stream has 10 messages of 100 bytes
