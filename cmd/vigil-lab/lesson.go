@@ -19,9 +19,9 @@ import (
 	"vigil/internal/programs/cli"
 )
 
-const lessonHelp = `Show a simple heartbeat over TCP. If the client has received nothing for 10 s, it sends
-a PING, and two more 3 s apart. If no answer arrives within another 3 s, it closes the
-connection.
+const lessonHelp = `Show a textbook heartbeat over TCP, without NATS. If the client has received nothing for
+10 s, it sends a PING, and two more 3 s apart. If no answer arrives within another 3 s, it
+closes the connection.
 
 Two experiments run at the same time. In one, the server sleeps for 60 s before it
 answers, so the client closes the connection. In the other it sleeps for 5 s, so the
@@ -56,7 +56,7 @@ func lessonCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "lesson",
-		Short: "Show a simple heartbeat over TCP, and experiments with it",
+		Short: "Show a textbook heartbeat over TCP, without NATS",
 		Long:  lessonHelp,
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return runLesson(cmd.Context(), scale, asJSON) },
