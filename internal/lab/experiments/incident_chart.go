@@ -21,28 +21,28 @@ var charts = map[string]struct {
 }{
 	lab.NATSServer: {"three nats-servers", []chartRow{
 		{"nats.go", "nats.go as installed"},
-		{"nats.go-1s", "with a PING every second"},
-		{"nats.go-guarded", "with guard.Option"},
-		{lab.GuardedRedundantName, "with guard.Subscribe"},
+		{"nats.go-1s", "nats.go with a PING every second"},
+		{"nats.go-guarded", "nats.go with guard.Option"},
+		{lab.GuardedRedundantName, "nats.go with guard.Subscribe"},
 		{"vigil", "Vigil's subscriber"},
 	}},
 	lab.Vigil: {"Vigil's broker", []chartRow{
 		{"nats.go", "nats.go as installed"},
-		{"nats.go-1s", "with a PING every second"},
-		{"nats.go-guarded", "with guard.Option"},
+		{"nats.go-1s", "nats.go with a PING every second"},
+		{"nats.go-guarded", "nats.go with guard.Option"},
 		{"vigil", "Vigil's subscriber"},
-		{"vigil-replay", "reading a stream"},
+		{"vigil-replay", "Vigil reading a stream"},
 	}},
 }
 
-// The layout of the chart, in pixels.
+// The layout of the chart, in pixels. Each bar has its texts above it, so that the chart is narrow enough for a phone.
 const (
-	chartWidth, chartHeight = 900, 256
-	barsLeft, barsRight     = 220.0, 650.0
-	barsTop, barsBottom     = 40.0, 196.0
-	barHeight, rowHeight    = 20.0, 32.0
+	chartWidth, chartHeight = 470, 346
+	barsLeft, barsRight     = 20.0, 450.0
+	barsTop, barsBottom     = 34.0, 250.0
+	barHeight, rowHeight    = 20.0, 48.0
 	textOffset              = 15.0 // from the top of a bar to the baseline of its text
-	legendTop               = 226.0
+	legendTop               = 296.0
 )
 
 // The colours of the bars also differ in brightness, for readers who cannot distinguish hues.
@@ -101,7 +101,8 @@ func (c chart) drawBar(left, right, top float64, colour string) {
 }
 
 func (c chart) drawRow(top float64, label string, r Result) {
-	c.Text(barsLeft-10, top+textOffset, `text-anchor="end"`, label)
+	const aboveBar = 6
+	c.Text(barsLeft, top-aboveBar, "", label)
 	c.drawBar(barsLeft, barsRight, top, receivedColour)
 	for _, gap := range r.gaps {
 		left := c.x(gap.from)
@@ -120,12 +121,12 @@ func (c chart) drawRow(top float64, label string, r Result) {
 	case !r.resumedInOutage():
 		count += ", back after " + formatSeconds(*r.ResumedMS)
 	}
-	c.Text(barsRight+10, top+textOffset, style, count)
+	c.Text(barsRight, top-aboveBar, strings.TrimSpace(`text-anchor="end" `+style), count)
+	c.Add(`<path d="M%.1f %.1fv%.1f" stroke="%s" stroke-width="2"/>`, c.x(0), top, barHeight, faultColour)
 }
 
 func (c chart) drawAxis() {
-	c.Add(`<path d="M%.1f %.1fV%.1f" stroke="%s" stroke-width="2"/>`, c.x(0), barsTop-12, barsBottom, faultColour)
-	c.Text(c.x(0), barsTop-18, `text-anchor="middle" fill="`+faultColour+`"`, "the server loses power")
+	c.Text(c.x(0)-10, barsBottom+2*textOffset, `font-size="13" fill="`+faultColour+`"`, "the server loses power")
 	const steps = 6
 	step := max(time.Second, (c.axis.to / steps).Round(time.Second))
 	for t := time.Duration(0); t <= c.axis.to; t += step {
@@ -144,5 +145,5 @@ func (c chart) drawLegend(i Incident, servers string) {
 	if i.Mode == fault.Proxied {
 		about += ", simulated by a proxy"
 	}
-	c.Text(left, legendTop+textOffset, smallText, about)
+	c.Text(barsLeft, legendTop+barHeight+textOffset+3, smallText, about)
 }

@@ -45,7 +45,7 @@ func TestChart(t *testing.T) {
 	testenv.Must(t, incident.WriteChart(&out, lab.NATSServer, results))
 	c := parseChart(t, out.String())
 
-	if want := "8 s after a server's power loss: nats.go as installed 11, with a PING every second 3, with guard.Option 2, with guard.Subscribe 0, Vigil's subscriber 11"; !strings.HasSuffix(c.Title, want) {
+	if want := "8 s after a server's power loss: nats.go as installed 11, nats.go with a PING every second 3, nats.go with guard.Option 2, nats.go with guard.Subscribe 0, Vigil's subscriber 11"; !strings.HasSuffix(c.Title, want) {
 		t.Errorf("title %q, want %q", c.Title, want)
 	}
 	for _, want := range []string{"11 missed, back after 16.0 s", "11 missed, and still waiting", "3 missed", "2 missed", "0 missed", "8 s", "200 messages a second, three nats-servers, simulated by a proxy"} {
@@ -59,7 +59,7 @@ func TestChart(t *testing.T) {
 			gaps = append(gaps, [3]float64{bar.X, bar.Y, bar.Width})
 		}
 	}
-	if want := [][3]float64{{306, 40, 8 * 43}, {306, 72, 3 * 43}, {306, 104, 2 * 43}, {306, 168, 8 * 43}}; !slices.Equal(gaps, want) {
+	if want := [][3]float64{{106, 34, 8 * 43}, {106, 82, 3 * 43}, {106, 130, 2 * 43}, {106, 226, 8 * 43}}; !slices.Equal(gaps, want) {
 		t.Errorf("x, y and width of the gaps are %v, want %v", gaps, want)
 	}
 	if incident.WriteChart(io.Discard, lab.NATSServer, results[:2]) == nil {
@@ -81,7 +81,7 @@ func TestChartOfVigilsBroker(t *testing.T) {
 	testenv.Must(t, Incident{}.WriteChart(&out, lab.Vigil, results))
 	c := parseChart(t, out.String())
 
-	if want := "Vigil's subscriber 7, reading a stream 0"; !strings.HasSuffix(c.Title, want) {
+	if want := "Vigil's subscriber 7, Vigil reading a stream 0"; !strings.HasSuffix(c.Title, want) {
 		t.Errorf("title %q, want %q", c.Title, want)
 	}
 	for _, want := range []string{"0 missed, back after 12.4 s", "received late, when the host is back", "200 messages a second, Vigil's broker"} {
