@@ -14,9 +14,11 @@ var missedCount = regexp.MustCompile(`>(\d+) missed`)
 
 // The alternative text of each chart, and its table of measurements, have the same counts as the chart.
 func TestChartsAgreeWithThePages(t *testing.T) {
-	for _, c := range []struct{ page, link, tableStart string }{
-		{"README.md", "docs/power-loss.svg", "| subscriber at Vigil's broker |"},
-		{"docs/cluster.md", "power-loss-cluster.svg", "| subscriber in a cluster |"},
+	const measurements = "docs/reference/measurements.md"
+	for _, c := range []struct{ page, link, tablePage, tableStart string }{
+		{"README.md", "docs/power-loss-cluster.svg", measurements, "| subscriber in a cluster |"},
+		{"docs/dev/LAB.md", "../power-loss.svg", "docs/dev/LAB.md", "| subscriber at Vigil's broker |"},
+		{"docs/cluster.md", "power-loss-cluster.svg", measurements, "| subscriber in a cluster |"},
 	} {
 		var chart struct {
 			Title string `xml:"title"`
@@ -30,11 +32,11 @@ func TestChartsAgreeWithThePages(t *testing.T) {
 		if len(counts) == 0 {
 			t.Fatalf("%s has no counts", c.link)
 		}
-		_, table, _ := strings.Cut(readFile(t, "docs/reference/measurements.md"), c.tableStart)
+		_, table, _ := strings.Cut(readFile(t, c.tablePage), c.tableStart)
 		table, _, _ = strings.Cut(table, "\n\n")
 		for _, count := range counts {
 			if !strings.Contains(table+"\n", "| "+count[1]+" |\n") {
-				t.Errorf("docs/reference/measurements.md has no row with the %s missed messages of %s", count[1], c.link)
+				t.Errorf("%s has no row with the %s missed messages of %s", c.tablePage, count[1], c.link)
 			}
 		}
 	}

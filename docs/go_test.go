@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,8 +80,10 @@ func durable() error {
 func TestGoPageInOrder(t *testing.T) {
 	t.Parallel()
 	shown := blocks(readFile(t, workerPage), "go", "sh")
+	cache := blockWith(t, workerPage, "type cache struct") // see cache_test.go
+	shown = slices.DeleteFunc(shown, func(block string) bool { return block == cache })
 	if len(shown) != 11 {
-		t.Fatalf("%s has %d blocks, but this test follows 11", workerPage, len(shown))
+		t.Fatalf("%s has %d further blocks, but this test follows 11", workerPage, len(shown))
 	}
 	subscribe, publish, respond, request := shown[0], shown[1], shown[2], shown[3]
 	storeOrder, storeWithID, storeJob := shown[4], shown[5], shown[6]

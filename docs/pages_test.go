@@ -13,7 +13,7 @@ import (
 // repository has the files of the module. All names of files in these tests are relative to it.
 var repository = os.DirFS("..")
 
-// workerPage has one complete file, a worker. TestGoPageInOrder runs all its blocks.
+// workerPage has one complete file, a worker. TestGoPageInOrder runs its blocks, and cache_test.go the cache.
 const workerPage = "docs/go.md"
 
 // pages returns the pages for users.
@@ -57,6 +57,17 @@ func blocks(page string, languages ...string) []string {
 		}
 	}
 	return found
+}
+
+// blockWith returns the first Go block of a page that contains text.
+func blockWith(t *testing.T, page, text string) string {
+	t.Helper()
+	all := blocks(readFile(t, page), "go")
+	i := slices.IndexFunc(all, func(block string) bool { return strings.Contains(block, text) })
+	if i < 0 {
+		t.Fatalf("%s has no Go block with %q", page, text)
+	}
+	return all[i]
 }
 
 // unindented returns the text without indentation, with a line end before and after it.

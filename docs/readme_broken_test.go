@@ -18,7 +18,7 @@ import (
 // The README's test fails each kind of broken program, and names the step and its limit.
 func TestREADMEFailsBrokenPrograms(t *testing.T) {
 	t.Parallel()
-	shown := blocks(readFile(t, "README.md"), "go")[2] // after the subscriber and the guard
+	shown := blockWith(t, "README.md", ".Crash(")
 	if !strings.Contains(unindented(readFile(t, "docs/readme_test.go")), "<-chan string) {"+unindented(shown)+"}\n") {
 		t.Fatal("the README does not show the whole body of crashTestOfTheREADME")
 	}

@@ -23,9 +23,14 @@ type page struct {
 	blocks [][]string // the matches of fenced
 }
 
-func readPage(t *testing.T, name string) *page {
-	text := testenv.MustGet[[]byte](t)(os.ReadFile(filepath.Join(root, name)))
-	return &page{t: t, blocks: fenced.FindAllStringSubmatch(string(text), -1)}
+// readPage returns the blocks after a heading.
+func readPage(t *testing.T, name, heading string) *page {
+	whole := testenv.MustGet[[]byte](t)(os.ReadFile(filepath.Join(root, name)))
+	_, text, found := strings.Cut(string(whole), heading)
+	if !found {
+		t.Fatalf("%s has no heading %q", name, heading)
+	}
+	return &page{t: t, blocks: fenced.FindAllStringSubmatch(text, -1)}
 }
 
 // next returns the lines of the next block, which must be in this language.

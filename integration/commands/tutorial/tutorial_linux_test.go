@@ -38,8 +38,8 @@ func TestTutorial(t *testing.T) {
 	env := environment(t)
 	r := &reader{
 		t:      t,
-		page:   readPage(t, "docs/tutorial.md"),
-		readme: readPage(t, "README.md"),
+		page:   readPage(t, "docs/tutorial.md", "# Tutorial"),
+		readme: readPage(t, "README.md", "## Crash a broker"),
 		broker: openTerminal(t, "terminal 1", env),
 		sub:    openTerminal(t, "terminal 2", env),
 		pub:    openTerminal(t, "terminal 3", env),
