@@ -17,6 +17,7 @@ func TestOutage(t *testing.T) {
 		publishers, groups bool
 	}{
 		{"a single server pauses", Outage{HasSubs: true, IsRevived: true}, 0, false, false},
+		{"it has not confirmed a subscription", Outage{HasSubs: true, IsRevived: true, HasNewSubs: true}, gap, false, false},
 		{"a single server restarts", Outage{Cause: gone, HasSubs: true, InGroups: true, HasMoved: true}, gap, false, false},
 		{"a NAT may have forgotten the old member", Outage{Cause: gone, HasSubs: true, InGroups: true}, gap, false, true},
 		{"the same without a queue group", Outage{Cause: gone, HasSubs: true}, gap, false, false},
@@ -26,6 +27,7 @@ func TestOutage(t *testing.T) {
 		{"the server has closed the old member", Outage{Cause: closed, HasSubs: true, InGroups: true}, gap, false, false},
 		{"a pause in a cluster", Outage{HasPeers: true, HasSubs: true, IsRevived: true}, gap + 2*time.Second + spread, false, false},
 		{"a covered pause", Outage{HasPeers: true, HasSubs: true, IsRevived: true, IsCovered: true}, 0, false, false},
+		{"the same with a new subscription", Outage{HasPeers: true, HasSubs: true, IsRevived: true, IsCovered: true, HasNewSubs: true}, gap + 2*time.Second + spread, false, false},
 		{"a publisher's pause", Outage{HasPeers: true, IsRevived: true}, 0, false, false},
 		{"a publisher's failover", Outage{Cause: gone, HasPeers: true, HasMoved: true}, gap, false, false},
 		{"the same server again", Outage{Cause: closed, HasPeers: true, HasSubs: true, IsSameAddress: true}, gap + spread, false, false},
