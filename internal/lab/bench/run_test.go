@@ -30,7 +30,7 @@ func TestRun(t *testing.T) {
 	t.Parallel()
 	names := []string{"1-to-1-1KiB", "request-busy"} // the relay takes part only in the first
 	if testenv.All() {
-		names = append(names, "1-to-1-128B-tls", "1-to-1-128B-ws", "queue-of-8", "1-to-nobody")
+		names = append(names, "1-to-1-128B-tls", "1-to-1-128B-ws", "queue-of-8", "1-to-nobody", "room-50")
 	}
 	b := Bench{
 		Contenders: []Contender{contender(lab.Vigil), contender(lab.NATSServer), relay()},

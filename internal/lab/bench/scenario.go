@@ -64,6 +64,9 @@ const (
 // Scenarios returns all scenarios, in the order in which they run and are shown.
 func Scenarios() []Scenario {
 	return slices.Concat(flowScenarios(), latencyScenarios(), connectionScenarios(), []Scenario{{
+		Name: "room-50", Counts: "deliveries", kinds: natsOnly, measure: measureRoom,
+		About: "50 members that each receive everything, and send single messages of 16 bytes: the next one when their own has come back",
+	}, {
 		Name: "one-stuck", Counts: "deliveries", kinds: natsOnly, maxRounds: 1,
 		About:   "100 subscribers, 5000 messages a second, and one of them stops reading: what the others receive",
 		measure: measureStuck, extraTime: fixedTime(stuckWarm + stuckCalm + stuckDisturbed),
