@@ -65,11 +65,11 @@ func TestBusyBrokerJoinsTheOutputOfPublishers(t *testing.T) {
 	}
 }
 
-// Bursts end suddenly. No client sends anything after one, and the broker sends each only one PING. So output that waited
-// for further traffic would never arrive.
+// Bursts end suddenly, and no client sends anything after one. So output that waited for further traffic would not arrive.
+// But the broker sends each client one PING, after 2 s, which would free that output. The slow run waits for it first.
 func TestBurstsArriveWithoutFurtherTraffic(t *testing.T) {
 	authority := pki.New(t)
-	for seed := range uint64(testenv.Pick(4, 20, 400)) {
+	for seed := range uint64(testenv.Pick(8, 24, 400)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			var brokerTLS *TLS
 			var clientTLS *tls.Config
@@ -87,12 +87,23 @@ func TestBurstsArriveWithoutFurtherTraffic(t *testing.T) {
 			}
 			publishers := dialMany(t, l, clientTLS, 2+rng.IntN(24), "")
 			var readers []*burstReader
-			for _, conn := range dialMany(t, l, clientTLS, 1+rng.IntN(6), "SUB room 1\r\n") {
+			subscribers := dialMany(t, l, clientTLS, 1+rng.IntN(6), "SUB room 1\r\n")
+			for _, conn := range subscribers {
 				readers = append(readers, &burstReader{in: bufio.NewReader(conn), next: make([]int, len(publishers))})
 			}
+			sizes, bursts := []int{0, 0, 0, 100, 1000, 9000}, 10
+			if seed%8 < 4 {
+				sizes = []int{0} // a large message would take waiting output with it
+			}
+			if testenv.All() && seed < 4 {
+				for _, conn := range subscribers {
+					testenv.Must(t, readUntil(conn, "PING\r\n"))
+				}
+				bursts = 300
+			}
 			sent := make([]int, len(publishers))
-			for range 10 {
-				whileBusy(func() { sendBurst(t, rng, publishers, sent, readers) })
+			for range bursts {
+				whileBusy(func() { sendBurst(t, rng, sizes, publishers, sent, readers) })
 				readBurst(t, rng, readers)
 			}
 			for _, r := range readers {
@@ -103,10 +114,10 @@ func TestBurstsArriveWithoutFurtherTraffic(t *testing.T) {
 }
 
 // sendBurst sends single messages from random publishers. sent counts those of each. The kernel's buffers hold a whole burst.
-func sendBurst(t *testing.T, rng *rand.Rand, publishers []net.Conn, sent []int, readers []*burstReader) {
+func sendBurst(t *testing.T, rng *rand.Rand, sizes []int, publishers []net.Conn, sent []int, readers []*burstReader) {
 	for range 1 + rng.IntN(2*len(publishers)) {
 		i := rng.IntN(len(publishers))
-		size := []int{0, 0, 0, 100, 1000, 9000}[rng.IntN(6)]
+		size := sizes[rng.IntN(len(sizes))]
 		payload := fmt.Sprint(i, " ", sent[i], " ", strings.Repeat("x", size))
 		testenv.MustGet[int](t)(fmt.Fprintf(publishers[i], "PUB room %d\r\n%s\r\n", len(payload), payload))
 		sent[i]++
