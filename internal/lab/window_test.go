@@ -44,3 +44,22 @@ func TestEndOfWindow(t *testing.T) {
 		t.Errorf("%d missed, %d uncovered, %d contradicted; want 2, 1 and 0", r.Missed, *r.Uncovered, *c.Contradicted)
 	}
 }
+
+// On a busy machine, a server answers late before the fault. The window then begins early, and that is no wrong report.
+func TestWindowAfterALateAnswer(t *testing.T) {
+	at := func(s int64) int64 { return time.Unix(s, 0).UnixNano() }
+	for kind, want := range map[EventKind]int{EventSuspect: 0, EventPublished: 1} {
+		_, c := Trace{
+			Began: time.Unix(20, 0), Ended: time.Unix(30, 0), End: time.Unix(60, 0),
+			Taken: []Number{{0, time.Unix(15, 0)}},
+			Events: []Event{
+				{Kind: kind, At: at(11)},
+				{Kind: EventReceived, At: at(15), N: 0},
+				{Kind: EventDeaf, At: at(22), From: at(10), To: at(22)},
+			},
+		}.Measure()
+		if *c.Contradicted != want {
+			t.Errorf("after the event %q, %d messages contradict the window, want %d", kind, *c.Contradicted, want)
+		}
+	}
+}
