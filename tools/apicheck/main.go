@@ -29,7 +29,7 @@ const (
 
 // commits are the first version for which users have written programs, and the latest one that has passed this check. That one
 // stands for all between them. When you publish new API, put its commit in that place.
-var commits = []string{"0c96b1b", "80199bd6"}
+var commits = []string{"0c96b1b", "df7b7374"}
 
 // accepted has the changes that apidiff reports although they break no program. Give the reason for each in a comment.
 var accepted = []string{
