@@ -29,10 +29,10 @@ func withCache(ctx context.Context, url string, config subscriber.Config, load f
 	current.Store(new(cache))
 	config.OnEvent = func(e subscriber.Event) {
 		switch e.Kind {
-		case subscriber.EventLost:
+		case subscriber.EventLost, subscriber.EventClosed:
 			current.Store(&cache{isLost: true})
 		case subscriber.EventResumed:
-			current.Store(&cache{deafTo: e.DeafTo})
+			current.Store(&cache{isLost: e.Err != nil, deafTo: e.DeafTo}) // Err: a subscription was refused
 		case subscriber.EventSlowConsumer:
 			current.Load().prices.Clear()
 		}
@@ -230,6 +230,17 @@ func TestCacheWaitsForDeafTo(t *testing.T) {
 		time.Sleep(time.Until(deafTo))
 		s.wantCachedPrice("at DeafTo")
 	})
+}
+
+func TestCacheWithoutItsSubscription(t *testing.T) {
+	for _, e := range []subscriber.Event{{Kind: subscriber.EventClosed}, {Kind: subscriber.EventResumed, Err: errors.New("refused")}} {
+		withShop(t, func(s *shop) {
+			s.onEvent(e)
+			s.wantPresentPrice("at first")
+			s.raisePriceUnnoticed()
+			s.wantPresentPrice("after the event " + e.Kind.String())
+		})
+	}
 }
 
 func TestCacheKeepsNoError(t *testing.T) {
