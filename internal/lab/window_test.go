@@ -45,7 +45,7 @@ func TestEndOfWindow(t *testing.T) {
 	}
 }
 
-// On a busy machine, a server answers late before the fault. The window then begins early, and that is no wrong report.
+// On a busy machine, a server answers late before the fault. The window then rightly begins early.
 func TestWindowAfterALateAnswer(t *testing.T) {
 	at := func(s int64) int64 { return time.Unix(s, 0).UnixNano() }
 	for kind, want := range map[EventKind]int{EventSuspect: 0, EventPublished: 1} {
