@@ -51,8 +51,8 @@ func TestPublishKeepsThePaceOfOnStored(t *testing.T) {
 			if err != nil {
 				t.Fatalf("row %d, when %d are marked: %v", row, o.marked.Load(), err)
 			}
-			if waiting := int64(row) - o.marked.Load(); waiting > 200 {
-				t.Fatalf("%d rows wait, twice as many as KeepUnconfirmed allows", waiting)
+			if waiting := int64(row) - o.marked.Load(); waiting > 100 {
+				t.Fatalf("%d rows wait, more than KeepUnconfirmed allows", waiting)
 			}
 		}
 	})
