@@ -163,7 +163,8 @@ func (b *Broker) AwaitIdle(t testing.TB, quiet time.Duration, bounds ...Bound) {
 //
 // Without a report, a silent broker cannot see which client dials it. So start no other client between the fault and
 // AwaitStale. A dial counts only for a client whose PING has got no PONG. If several clients have lost their
-// connections, dials count only for Vigil's subscribers and publishers, and by their number.
+// connections, dials count only for Vigil's subscribers and publishers, and by their number. So behind a relay,
+// several guarded connections need a short nats.PingInterval, which makes the guard close them.
 //
 // AwaitStale fails at once if the clients cannot detect the fault: no client was connected, or Kill,
 // Reset or Restart has closed the connections.
