@@ -112,8 +112,8 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// Without any server, the proxy closes the client's connection, and refuses the next one after another search. The
-// client must continue to try. One deaf window covers the whole time.
+// Without any server, the proxy keeps the client's connection until a restarted server answers. The client must then
+// connect again. One deaf window covers the whole time.
 func TestNoServer(t *testing.T) {
 	testenv.NeedLong(t)
 	t.Parallel()

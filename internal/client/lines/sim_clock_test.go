@@ -91,6 +91,10 @@ type pipe struct {
 	isClosed bool
 	restarts int // of the sender's machine, which forgets its segments
 
+	resendsOften bool // as after liveness.ResendOften
+	resent       int
+	gap          time.Duration // before the latest repeat
+
 	upload    time.Duration // what is left of the option slowUpload
 	unacked   []func()
 	backoff   int
@@ -114,13 +118,29 @@ func (p *pipe) send(segment func()) {
 
 func (p *pipe) isUploading() bool { return p.backoff > 0 && p.upload > 0 }
 
+// maxResendGap is the longest time that Linux waits before it repeats a segment.
+const maxResendGap = 120 * sec
+
+// nextGap returns the time until the next attempt, after one has failed.
+func (p *pipe) nextGap() time.Duration {
+	switch {
+	case p.backoff == 0:
+		return 200 * ms
+	case p.resendsOften:
+		return min(2*p.gap, sec)
+	}
+	return min(2*p.gap, maxResendGap)
+}
+
 // transmit doubles its wait after each failure. So a silence can last twice as long as its cut.
 func (p *pipe) transmit() {
 	switch {
 	case p.isClosed, len(p.unacked) == 0:
 	case p.isCut():
-		p.clock.after(200*ms<<p.backoff, func() {
+		p.gap = p.nextGap()
+		p.clock.after(p.gap, func() {
 			p.backoff++
+			p.resent++
 			p.transmit()
 		})
 	case p.isUploading():

@@ -20,6 +20,7 @@ type conn struct {
 
 	openedAt      time.Duration
 	hasMessages   bool
+	isForgotten   bool // by a NAT
 	heard         time.Time
 	pings         liveness.Pings
 	waiting       []time.Time // the unanswered PINGs
@@ -41,8 +42,8 @@ func (s *server) accept() *conn {
 	if s.script.has(slowUpload) {
 		c.up.upload = 6 * sec
 	}
-	c.up.isCut, c.up.reader.isBlocked = func() bool { return s.has(powerLoss, isolate, cut, cutUp) }, s.isPaused
-	c.down.isCut, c.down.reader.isBlocked = func() bool { return s.has(powerLoss, isolate, cut, cutDown) }, s.isProgramSlow
+	c.up.isCut, c.up.reader.isBlocked = func() bool { return c.isForgotten || s.has(powerLoss, isolate, cut, cutUp) }, s.isPaused
+	c.down.isCut, c.down.reader.isBlocked = func() bool { return c.isForgotten || s.has(powerLoss, isolate, cut, cutDown) }, s.isProgramSlow
 	c.answers.Add(s.now().Add(-2*c.up.delay), s.now())
 	c.check.Bound, c.nextCheck = heartbeat.Default().Bound(), timer{clock: &s.clock, f: c.watch}
 	c.restartCheck(false)
@@ -129,7 +130,7 @@ func (c *conn) tcp() connection.TCPEvidence {
 	}
 	tcp := connection.TCPEvidence{
 		Known: true, Unacked: len(c.up.unacked), Backoff: c.up.backoff, Acked: c.up.acked, Unread: len(c.down.reader.calls),
-		SinceData: c.elapsed - c.down.arrivedAt, SinceAck: c.elapsed - c.up.arrivedAt,
+		SinceData: c.elapsed - c.down.arrivedAt, SinceAck: c.elapsed - c.up.arrivedAt, Resent: c.up.resent,
 	}
 	if c.down.reader.isRunning {
 		tcp.Unread--
@@ -156,6 +157,7 @@ func (c *conn) watch() {
 		c.logHeartbeat(d)
 		c.pings.Answers, c.isSuspect, c.stale = c.pings.Answers[:0], d.State == heartbeat.StateSuspect, d.Loss
 		if d.Loss != nil {
+			c.up.resendsOften = d.Loss.Cause == connection.CauseHostGone && d.Loss.TCP.Unacked > 0
 			c.host.driver.healthChanged(c)
 			return
 		}
@@ -167,7 +169,7 @@ func (c *conn) watch() {
 			c.host.driver.probed(c)
 		}
 	case c.isAlive(c.stale):
-		c.stale = nil
+		c.stale, c.up.resendsOften = nil, false
 		c.restartCheck(true)
 		c.host.driver.healthChanged(c)
 	}

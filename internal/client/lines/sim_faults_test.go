@@ -40,11 +40,14 @@ const (
 	lateDriver
 	refuseLogins
 
+	// A NAT forgets the host's connections to a server, and drops their packets from then on. New connections work.
+	forget
+
 	faultKinds
 )
 
 var faultNames = strings.Fields(`pause pauseEndsRoutes powerLoss kill lameDuck isolate dropRoute stallRoute cut cutUp cutDown
-	slowProgram lateDriver refuseLogins`)
+	slowProgram lateDriver refuseLogins forget`)
 
 // role selects a server when a fault begins. Without a spare line, spare is the server that the host would try next.
 type role int
@@ -66,7 +69,10 @@ func (f fault) harmsRoutes() bool          { return f.kind <= stallRoute }
 // settledAt returns when TCP and the routes have recovered.
 func (f fault) settledAt() time.Duration {
 	if f.is(isolate, stallRoute, cut, cutUp, cutDown) {
-		return f.at + 2*f.length + 2*sec
+		return f.at + f.length + min(f.length, maxResendGap) + 2*sec
+	}
+	if f.is(forget) {
+		return f.at + maxDeafTime
 	}
 	return f.at + f.length + 2*sec
 }
@@ -84,7 +90,9 @@ type incident struct {
 	isAlone      bool // no other fault has an effect at the same time
 }
 
-func (i *incident) hits(s *server) bool { return i.kind < slowProgram && slices.Contains(i.servers, s) }
+func (i *incident) hits(s *server) bool {
+	return !i.is(slowProgram, lateDriver, refuseLogins) && slices.Contains(i.servers, s)
+}
 
 func (w *world) isActive(kind faultKind) bool { return w.anywhere[kind] > 0 }
 func (w *world) isProgramSlow() bool          { return w.isActive(slowProgram) }
@@ -106,6 +114,7 @@ func (w *world) begin(f fault) {
 	s := w.serverWith(f.target)
 	i := &incident{fault: f, servers: []*server{s}, own: w.host.own, wasProtected: w.host.protection.State == connection.Protected}
 	i.isAlone = !slices.ContainsFunc(w.script.faults, func(g fault) bool { return g != f && g.at < f.judgedAt() && f.at < g.judgedAt() })
+	i.isAlone = i.isAlone && !i.own.isForgotten // other faults can prolong the effect of forget
 	i.since, i.until = f.at, f.settledAt()
 	for _, earlier := range w.incidents {
 		haveSameEffect := f.harmsRoutes() && earlier.harmsRoutes() || w.script.has(singleServer)
@@ -145,6 +154,10 @@ func (w *world) begin(f fault) {
 		}
 	case dropRoute:
 		s.closeRoute(i.servers[1])
+	case forget:
+		for _, c := range w.conns {
+			c.isForgotten = c.isForgotten || c.server == s
+		}
 	}
 	w.expectReaction(i)
 	w.after(f.length, func() { w.end(i) })

@@ -30,6 +30,7 @@ func (w *world) deliver(a arrival) {
 	m, newest := a.message, &a.sub.newest[a.origin.index]
 	m.deliveries++
 	w.delivered++
+	w.newestDelivered = max(w.newestDelivered, m.at)
 	switch {
 	case m.sub.isEqual:
 	case m.sender != nil:

@@ -26,6 +26,9 @@ type record struct {
 	wokeAt      time.Duration // the last timer or comparison
 	steps       int
 
+	loggedInAt      time.Duration // the last attempt of a search that has worked
+	newestDelivered time.Duration // when the newest message that the program has got was published
+
 	// From the last comparison.
 	comparedUntil time.Time
 	holds         bool
@@ -104,6 +107,7 @@ func (h *host) checkAction(a lines.Action) {
 	case lines.Leave, lines.CloseOwn:
 		h.require(h.driver.hasLine(merge.Own), "actions", "the own line has ended already")
 		h.checkReasonToEnd(a.Loss)
+		h.checkServerAnswers(a.Loss)
 		h.checkExit(a.Loss)
 	case lines.Recheck:
 		isLate := a.Loss.Cause == connection.CauseHostGone && h.now().Sub(a.Loss.At) > 600*ms
@@ -124,7 +128,7 @@ func (h *host) checkReasonToEnd(loss *connection.Loss) {
 			"worse", "a server that answers is left before it has lacked messages for 10 s")
 		isSplit := last.isAlone && last.kind == dropRoute && last.hits(c.server) && last.hits(h.spare.server) && last.own == c
 		h.require(!isSplit || !slices.Contains(h.publishers, c.server), "worse", "a server is left for one that lacks its messages")
-	case h.wasFull:
+	case h.wasFull, h.mayGiveUp(loss):
 	default:
 		isOnlyServerPaused := h.script.has(singleServer) && last.isAlone && c.server.isPaused()
 		h.require(!h.config.Adopts || !isOnlyServerPaused, "worse", "a client leaves its only server during a pause")
@@ -136,6 +140,44 @@ func (h *host) checkReasonToEnd(loss *connection.Loss) {
 		h.require(!mustWait || h.now().Sub(loss.At) >= h.facts.PausedWait.Length || h.spare != nil && h.spare.subjects != 0,
 			"worse", "a paused server is left before PausedWait")
 	}
+}
+
+// giveUpAfter is Config.GiveUpAfter with the option shortPings.
+const giveUpAfter = 20 * sec
+
+func (h *host) mayGiveUp(loss *connection.Loss) bool {
+	return h.script.has(shortPings) && h.now().Sub(loss.At) >= giveUpAfter
+}
+
+// checkServerAnswers checks that no timer ends a stale line while no server answers. A line with proof of its end,
+// such as a reset, needs no action of the machine.
+func (h *host) checkServerAnswers(loss *connection.Loss) {
+	if !loss.Cause.Stale() || h.isLeaving || h.mayGiveUp(loss) {
+		return
+	}
+	hasCandidate := !h.config.Adopts && h.loggedInAt > 0 && h.elapsed-h.loggedInAt <= lines.CandidateLife
+	h.require(hasCandidate || h.spare.isOpen(), "keep", "a stale line is closed while no server answers")
+}
+
+// maxDeafTime is the time after the last fault in which the host must receive again. It has the longest wait for a line
+// that may have survived, 136 s, and the time for a search and a login.
+const maxDeafTime = 150 * sec
+
+// expectMessagesAfterFaults checks that no schedule leaves the host deaf.
+func (w *world) expectMessagesAfterFaults() {
+	w.after(w.script.faultsEnd()+maxDeafTime, func() {
+		w.require(w.hasReceivedAfterFaults(), "deaf", fmt.Sprint("nothing new has arrived ", maxDeafTime, " after the last fault"))
+	})
+}
+
+// hasReceivedAfterFaults reports whether the program has got a message that was published after the last fault. For a
+// publisher, the PONG for a PING from that time counts.
+func (w *world) hasReceivedAfterFaults() bool {
+	end := w.script.faultsEnd()
+	if w.script.host == publisher {
+		return w.host.own.answers.Sent.Sub(epoch) > end
+	}
+	return w.newestDelivered > end
 }
 
 // checkExit checks the choice between a reset and a half-close for the own line.
@@ -154,6 +196,10 @@ func (h *host) checkExit(loss *connection.Loss) {
 
 // maxRestartWait is the time in which a host must use a single server that has restarted.
 const maxRestartWait = 3 * sec
+
+// maxForgottenWait is the time in which a host with TCP_INFO must replace a line that a NAT has forgotten. A line
+// that is stale already may have no data to repeat. The model has no keep-alives, so only maxDeafTime applies then.
+const maxForgottenWait = 5 * sec
 
 // expectReaction checks how soon the host reacts to a single fault.
 func (w *world) expectReaction(i *incident) {
@@ -178,6 +224,12 @@ func (w *world) expectReaction(i *incident) {
 	case w.script.has(singleServer):
 		if i.is(powerLoss, cut, cutDown, kill, pause) {
 			within(2*sec, "not lost", func() bool { return w.lost != nil })
+		}
+		if i.isAlone && i.is(pause) && i.length > 2*sec && !w.script.has(shortPings) {
+			w.after(i.length+sec, func() { w.require(h.own == c && w.lost == nil, "keep", "the line does not work again after a pause") })
+		}
+		if i.isAlone && i.is(forget) && w.lost == nil && c.tcp().Known {
+			w.after(maxForgottenWait, func() { w.require(hasMoved(), "late", "a forgotten line is not replaced") })
 		}
 		if i.isAlone && i.is(powerLoss, kill, lameDuck) {
 			w.after(i.length+maxRestartWait, func() { w.require(hasMoved(), "late", "not resumed after the restart") })

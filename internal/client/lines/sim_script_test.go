@@ -52,13 +52,22 @@ const (
 	slowUpload // after a cut, a large message is ahead of the PINGs
 	publishing // the host publishes a message every 20 ms, on average
 
-	singleServer // server a is in no cluster; only randomSingleScript has this
+	singleServer // server a is in no cluster; only randomSingleScript and randomLongScript have this
+	shortPings   // the guard's program has a short PingInterval, which sets GiveUpAfter
 )
 
-var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload publishing singleServer")
+var optionNames = strings.Fields("quietSub shortSubs plainSub queueGroup equalMessages noEcho largeMessages fastFlow noTCPInfo twoServers idleEnd noPausedWait slowUpload publishing singleServer shortPings")
 
 func (s *script) has(o option) bool { return s.with&o != 0 }
 func (s *script) hasAlways() bool   { return s.host == redundant || s.host == guardSubscribe }
+
+// faultsEnd returns the end of the last fault.
+func (s *script) faultsEnd() (end time.Duration) {
+	for _, f := range s.faults {
+		end = max(end, f.at+f.length)
+	}
+	return end
+}
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
 
@@ -116,6 +125,34 @@ func randomSingleScript(seed uint64) script {
 	return s
 }
 
+// randomLongScript has hangs and outages of up to ten minutes, and forgotten connections. Its faults often overlap.
+func randomLongScript(seed uint64) script {
+	r := rand.New(rand.NewPCG(seed, 3))
+	s := script{
+		seed: seed, host: oneOf(r, subscriber, subscriber, publisher, guardOption, guardOption, proxy),
+		link: oneOf(r, ms, ms, 10*ms, 50*ms), publishers: "a", with: singleServer,
+	}
+	for _, o := range []option{queueGroup, noTCPInfo, idleEnd, noPausedWait} {
+		if r.IntN(6) == 0 {
+			s.with |= o
+		}
+	}
+	if s.host == guardOption && r.IntN(4) == 0 {
+		s.with |= shortPings
+	}
+	at := upTo(r, 4*sec)
+	for range 1 + r.IntN(3) {
+		f := fault{at: at, target: own}
+		f.kind = oneOf(r, pause, pause, cut, cut, cutUp, cutDown, powerLoss, kill, refuseLogins, forget, forget)
+		if f.kind != forget {
+			f.length = 10*sec + upTo(r, oneOf(r, 20*sec, 60*sec, 600*sec))
+		}
+		s.faults = append(s.faults, f)
+		at = oneOf(r, f.judgedAt(), f.at+upTo(r, f.length+sec), f.at+f.length+upTo(r, 20*sec))
+	}
+	return s
+}
+
 func upTo(r *rand.Rand, d time.Duration) time.Duration { return time.Duration(r.IntN(int(d/ms))) * ms }
 
 func anyLength(r *rand.Rand) time.Duration {
@@ -124,7 +161,7 @@ func anyLength(r *rand.Rand) time.Duration {
 
 func anyFaults(r *rand.Rand, at time.Duration, nextAt func(fault) time.Duration) (all []fault) {
 	for range 1 + r.IntN(3) {
-		f := fault{at, faultKind(r.IntN(int(faultKinds))), oneOf(r, own, own, own, spare, third), anyLength(r)}
+		f := fault{at, faultKind(r.IntN(int(forget))), oneOf(r, own, own, own, spare, third), anyLength(r)}
 		all, at = append(all, f), nextAt(f)
 	}
 	return all

@@ -88,6 +88,7 @@ func (f *finder) try(s *server) {
 		default:
 			found := f.found
 			f.logins, f.found, f.result, f.isRefused = f.logins+1, nil, s, false
+			f.loggedInAt = f.elapsed
 			f.plan.EndAll()
 			found(s)
 		}

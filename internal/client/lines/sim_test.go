@@ -36,6 +36,7 @@ var (
 func TestSimulation(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) { simulate(t, testenv.Pick[uint64](30, 5000, 20_000), randomScript) })
 	t.Run("single server", func(t *testing.T) { simulate(t, testenv.Pick[uint64](30, 2000, 20_000), randomSingleScript) })
+	t.Run("long faults", func(t *testing.T) { simulate(t, testenv.Pick[uint64](10, 500, 10_000), randomLongScript) })
 }
 
 func simulate(t *testing.T, n uint64, scriptOf func(seed uint64) script) {
@@ -97,8 +98,10 @@ func run(s script) (w *world) {
 		w.after(f.at, func() { w.begin(f) })
 		w.settledAt = max(w.settledAt, f.settledAt())
 	}
+	w.expectMessagesAfterFaults()
 	w.advance(w.settledAt)
 	w.await(longestMemory, "recover", w.hasRecovered)
+	w.await(maxDeafTime, "deaf", w.hasReceivedAfterFaults)
 	w.advance(sec)
 	w.isLoadOver = true
 	w.advance(sec)

@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "rewrite the transcripts in testdata, an
 // Each file in testdata has an explanation, and then the transcript of its script.
 func TestTranscripts(t *testing.T) {
 	for name, f := range map[string]fault{
-		"power-loss.txt":   {3 * sec, powerLoss, own, 5 * sec},
+		"power-loss.txt":   {3 * sec, powerLoss, own, 5500 * ms},
 		"hang.txt":         {3 * sec, pause, own, 10 * sec},
 		"short-outage.txt": {3 * sec, cut, own, 4 * sec},
 	} {
