@@ -38,9 +38,10 @@ func subscribe() error { %[1]s return err }
 
 func publish() error {
 	%[2]s check(err)
-	for range 2 { %[5]s check(err); %[6]s check(err) }
-	%[5]s check(err)
-	%[7]s return err
+	for range 2 { %[5]s check(err) }
+	_, err = pub.Store(ctx, "orders.new", []byte("the last order"))
+	check(err)
+	%[6]s return err
 }
 
 // respond stops at the end of its input, because Windows has no SIGTERM.
@@ -71,7 +72,7 @@ func request() error {
 func durable() error {
 	sub, connectErr := subscriber.Connect(ctx, url, subscriber.Config{})
 	check(connectErr)
-	%[8]s check(err)
+	%[7]s check(err)
 	select {}
 }
 `
@@ -82,14 +83,14 @@ func TestGoPageInOrder(t *testing.T) {
 	shown := blocks(readFile(t, workerPage), "go", "sh")
 	cache := blockWith(t, workerPage, "type cache struct") // see cache_test.go
 	shown = slices.DeleteFunc(shown, func(block string) bool { return block == cache })
-	if len(shown) != 11 {
-		t.Fatalf("%s has %d further blocks, but this test follows 11", workerPage, len(shown))
+	if len(shown) != 10 {
+		t.Fatalf("%s has %d further blocks, but this test follows 10", workerPage, len(shown))
 	}
 	subscribe, publish, respond, request := shown[0], shown[1], shown[2], shown[3]
-	storeOrder, storeWithID, storeJob := shown[4], shown[5], shown[6]
-	worker, runWorker, durable, workQueue := shown[7], shown[8], shown[9], shown[10]
+	storeOrder, storeJob := shown[4], shown[5]
+	worker, runWorker, durable, workQueue := shown[6], shown[7], shown[8], shown[9]
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	source := fmt.Sprintf(aroundFragments, subscribe, publish, respond, request, storeOrder, storeWithID, storeJob, durable)
+	source := fmt.Sprintf(aroundFragments, subscribe, publish, respond, request, storeOrder, storeJob, durable)
 	fragments := buildProgram(t, source, b.URL())
 	workerProgram := buildProgram(t, worker, b.URL())
 	vigil := filepath.Join(t.TempDir(), "vigil.exe")
@@ -123,7 +124,7 @@ func TestGoPageInOrder(t *testing.T) {
 	follow(runWorker)
 	awaitEarlierOrders := startPrinter(ctx, t, fragments, "durable")
 	// The stream has dropped the second message with the ID.
-	awaitEarlierOrders("2 pears", "1 plum", "2 pears", "2 pears")
+	awaitEarlierOrders("2 pears", "the last order")
 	follow(workQueue) // fails unless it describes the existing queue
 }
 

@@ -86,19 +86,19 @@ func TestModuleFromGit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	edit := regexp.MustCompile(`go mod edit [^\n]*=HOST/PATH@main`).FindString(string(page))
+	const address = "git.example.com/me/vigil.git"
+	edit := regexp.MustCompile(`go mod edit [^\n]*=` + regexp.QuoteMeta(address) + `@main`).FindString(string(page))
 	if edit == "" {
 		if module := (shell{dir: root}).run(t, "go", "list", "-m"); strings.Contains(module, ".") {
 			t.Skip("SKIP: this module has an address, which needs no replacement")
 		}
 		t.Fatal("the page does not say how")
 	}
-	const address = "git.example.com/me/vigil.git"
 	repo := repository(t)
 	repo.run(t, "git", "tag", "--delete", "v0.1.0") // the commands need no tag
 	app := served(t, repo, address)
 	app.run(t, "go", "mod", "init", "app")
-	command := strings.Fields(strings.ReplaceAll(edit, "HOST/PATH", address))
+	command := strings.Fields(edit)
 	app.run(t, command[0], command[1:]...)
 	app.write(t, "main.go", strings.ReplaceAll(program, "PATH", "vigil"))
 	app.checkProgram(t)
