@@ -9,10 +9,11 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 )
 
-// The connection survives an outage. The server's data arrives first, and the program's a second later.
+// The connection survives an outage. The server's data arrives first, and the program's only after the wait for a PONG.
 func TestSubscriptionInAnOutage(t *testing.T) {
 	subscribe := func(nc *nats.Conn, subject string) *nats.Subscription {
 		sub, _ := nc.SubscribeSync(subject)
@@ -40,9 +41,11 @@ func TestSubscriptionInAnOutage(t *testing.T) {
 			time.Sleep(time.Second)
 
 			b.Heal(t)
-			b.Publish(t, "old", nil)
-			testenv.MustGet[*nats.Msg](t)(old.NextMsg(patience))
-			time.Sleep(time.Second)
+			for range liveness.MaxPongWait/time.Second + 1 {
+				b.Publish(t, "old", nil)
+				testenv.MustGet[*nats.Msg](t)(old.NextMsg(patience))
+				time.Sleep(time.Second)
+			}
 			if _, deaf := guard.Status(nc).Deaf(); deaf {
 				t.Error("the connection receives, but its status is deaf")
 			}

@@ -139,3 +139,29 @@ func TestHungBrokerIsKilled(t *testing.T) {
 		}
 	})
 }
+
+// The broker closes the connection during the outage. Its backlog then arrives just before the close, and shows no recovery.
+func TestBacklogOfAClosedConnection(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{PingInterval: 2 * time.Second}})
+		s := &keptSubscriber{broker: b}
+		s.Subscriber = connect(t, b.URL(), subscriber.Config{Dial: s.dial, OnEvent: s.events.Add})
+		s.orders = testenv.MustGet[*subscriber.Subscription](t)(s.Subscribe("orders"))
+		testenv.Must(t, s.Flush(t.Context()))
+		p := testenv.MustGet[*publisher.Publisher](t)(publisher.From(s.Subscriber))
+		b.BlackHole(t, brokertest.Both)
+		s.isCut.Store(true)
+		s.events.Next(t, subscriber.EventLost)
+		testenv.Must(t, p.Publish(t.Context(), "orders", []byte("held")))
+		time.Sleep(20 * time.Second)
+		b.Heal(t)
+		s.isCut.Store(false)
+
+		if e := s.events.Next(t, subscriber.EventResumed); e.Deaf() < 20*time.Second {
+			t.Errorf("want a deaf window for the whole outage: %v", e)
+		}
+		if m := take(t, s.orders, 1)[0]; string(m.Data) != "held" {
+			t.Errorf("got %q", m.Data)
+		}
+	})
+}

@@ -14,13 +14,14 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/health"
 	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/internal/testsupport/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
-// lateSub is a subscriber whose stale connection has just received data again. Its new SUB is still on its way.
+// lateSub is a subscriber whose stale connection has been in use again for a second. Its new SUB is still on its way.
 type lateSub struct {
 	*subscriber.Subscriber
 	broker *brokertest.Broker
@@ -43,7 +44,7 @@ func startLateSub(t *testing.T, b *brokertest.Broker, urls string, config subscr
 	testenv.MustGet[*subscriber.Subscription](t)(s.Subscribe("new"))
 	time.Sleep(lateSubOutage / 2)
 	b.Heal(t)
-	s.passMessages(t, time.Second)
+	s.passMessages(t, liveness.MaxPongWait+time.Second)
 	return s
 }
 
@@ -87,7 +88,7 @@ func TestWaitForANewSubscriptionHasALimit(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		s := startLateSub(t, b, b.URL(), subscriber.Config{Dial: b.Dial})
-		s.passMessages(t, lateSubOutage-100*time.Millisecond)
+		s.passMessages(t, lateSubOutage+liveness.MaxPongWait-100*time.Millisecond)
 		s.wantNoResumed(t)
 		s.passMessages(t, 200*time.Millisecond)
 		if all := s.events.All(subscriber.EventResumed); len(all) != 1 || all[0].Deaf() < 2*lateSubOutage {

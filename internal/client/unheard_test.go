@@ -9,6 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
@@ -78,7 +79,7 @@ func TestBrokerReportsThatItReceivesNothing(t *testing.T) {
 // After a cut of 5 s, the broker's data arrives first. TCP may need as long again to send our PINGs, so the broker's true
 // reports show no new fault. A later one does, even after a silence of an hour.
 func TestReportsAfterARecovery(t *testing.T) {
-	for silence, lenient := range map[time.Duration]time.Duration{5 * time.Second: 5 * time.Second, time.Hour: 2 * time.Minute} {
+	for silence, lenient := range map[time.Duration]time.Duration{5 * time.Second: 5*time.Second + liveness.MaxPongWait, time.Hour: 2 * time.Minute} {
 		bubbleOf(t, Config{}, func(p *peer) { p.info.ReportsSilence = true }, func(r *rig) {
 			c, cutAt := r.peer.conn(0), time.Now()
 			report := func(d time.Duration) {
@@ -90,7 +91,7 @@ func TestReportsAfterARecovery(t *testing.T) {
 			r.net.Cut(address)
 			time.Sleep(silence)
 			r.net.Heal(address)
-			report(lenient)
+			report(liveness.MaxPongWait + lenient)
 			r.wantKinds("while TCP may need time", "connected, suspect, lost, resumed")
 			report(2 * time.Second)
 			if e := r.last(connection.EventLost); e.Loss.Cause != connection.CauseUnheard {

@@ -8,6 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/rawconn"
@@ -42,8 +43,10 @@ func TestSubscriptionInAnOutage(t *testing.T) {
 	} {
 		afterOutage(t, operations, func(t *testing.T, p *running, client, server *rawconn.Conn) {
 			answerPings(client)
-			testenv.Must(t, server.Send(msg(1)))
-			time.Sleep(time.Second) // the server has not read the operations yet
+			for range liveness.MaxPongWait/time.Second + 1 { // the server has not read the operations yet
+				testenv.Must(t, server.Send(msg(1)))
+				time.Sleep(time.Second)
+			}
 			if status, body := p.get("readyz"); status != http.StatusOK {
 				t.Errorf("%q: /readyz answers %d: %s", operations, status, body)
 			}
@@ -60,7 +63,7 @@ func TestSubscriptionInAnOutage(t *testing.T) {
 // The PONG waits behind a backlog, which the client reads slowly. The event does not wait for all of it.
 func TestSlowClientSubscribesInAnOutage(t *testing.T) {
 	afterOutage(t, "SUB b 2\r\n", func(t *testing.T, p *running, client, server *rawconn.Conn) {
-		revivedAt := time.Now()
+		revivedAt := time.Now().Add(liveness.MaxPongWait)
 		for range 100 {
 			testenv.Must(t, server.Send(msg(1)))
 			awaitLine(t, client, "MSG")
@@ -69,7 +72,7 @@ func TestSlowClientSubscribesInAnOutage(t *testing.T) {
 		}
 		synctest.Wait()
 		e := p.events.Next(t, connection.EventResumed)
-		if e.Deaf() < shortOutage || e.At.Sub(revivedAt) != shortOutage+time.Second || len(p.events.All(connection.EventLost)) > 1 {
+		if e.Deaf() < shortOutage || e.At.Sub(revivedAt) != shortOutage+liveness.MaxPongWait+time.Second || len(p.events.All(connection.EventLost)) > 1 {
 			t.Errorf("want one window, which ends after the silence and a second:\n%s", p.log())
 		}
 	})
