@@ -121,7 +121,7 @@ func (w *world) begin(f fault) {
 		if f.at < earlier.until && haveSameEffect {
 			i.since = min(i.since, earlier.since)
 			i.isAlone = i.isAlone && !w.script.has(singleServer) // overlapping cuts have prolonged TCP's backoff
-			if f.is(isolate, stallRoute, cut, cutUp, cutDown) { // TCP's backoff continues
+			if f.is(isolate, stallRoute, cut, cutUp, cutDown) {  // TCP's backoff continues
 				i.until = f.settledAt() + f.at - i.since
 			}
 			earlier.until = max(earlier.until, i.until)
