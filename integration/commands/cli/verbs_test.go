@@ -237,7 +237,7 @@ func TestReqAndReply(t *testing.T) {
 
 		echo := start(t, nil, "", "reply", "-s", url, "echo.>", "--echo", "--queue", "", "--count", "4", "--sleep", "1ms")
 		requestUntilAnswered(t, url, "echo.warm")
-		if stdout, stderr := run(t, 0, "req", "-s", url, "echo.a", "x{n}", "--raw"); stdout != "x1\n" || strings.Contains(stderr, "reply in") {
+		if stdout, stderr := run(t, 0, "req", "-s", url, "echo.a", "x{{Count}}", "--raw"); stdout != "x1\n" || strings.Contains(stderr, "reply in") {
 			t.Errorf("%q, %q", stdout, stderr)
 		}
 		c := start(t, nil, "one\ntwo\n", "req", "-s", url, "echo.b", "-", "--json")
