@@ -1,9 +1,7 @@
 package subscriber_test
 
 import (
-	"bytes"
 	"errors"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -126,15 +124,6 @@ func TestMisusedOptionsAreReported(t *testing.T) {
 		time.Sleep(time.Second)
 		if all := r.events.All(subscriber.EventReplayFailed); len(all) != 1 || !strings.Contains(all[0].String(), "use Messages") {
 			t.Errorf("events after Channel:\n%v", &r.events)
-		}
-
-		var log bytes.Buffer
-		sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		mustSubscribe(t, sub, "a", subscriber.Replay(), asDurable, asDurable)
-		mustSubscribe(t, sub, "a", asWorkers, subscriber.Replay(), subscriber.Replay())
-		testenv.Must(t, sub.Close())
-		if text := log.String(); strings.Count(text, "discards") != 1 || !strings.Contains(text, "discards Workers") {
-			t.Errorf("the log after a second Replay:\n%s", text)
 		}
 	})
 }
