@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/wire"
 )
 
 func TestQuietStreamFreesExpiredIDs(t *testing.T) {
@@ -40,6 +41,45 @@ func TestLastIDOutlastsItsWindowAndARestart(t *testing.T) {
 	r.expectParts("another ID", r.put("f.a", "2", "Nats-Expected-Last-Msg-Id: other"), "wrong last msg ID: first")
 	r.expectParts("the last ID", r.put("f.a", "2", "Nats-Expected-Last-Msg-Id: first"), `"seq":2`)
 	r.expectParts("an earlier ID", r.put("f.a", "3", "Nats-Expected-Last-Msg-Id: first"), "wrong last msg ID")
+}
+
+func TestDowntimeExtendsOnlyTheWindowOfGeneratedIDs(t *testing.T) {
+	generated := strings.ReplaceAll(wire.GeneratedIDForm, "x", "a")
+	nothing := func(*featureTest) {}
+	pass := func(seconds int) func(*featureTest) { return func(r *featureTest) { r.pass(seconds) } }
+	purge := func(r *featureTest) { r.api("STREAM.PURGE.F", "") }
+	storeLater := func(r *featureTest) {
+		r.api("STREAM.CREATE.G", `{"name":"G","subjects":["g"]}`)
+		r.pass(100)
+		r.put("g", "1")
+	}
+	for name, tc := range map[string]struct {
+		id            string
+		downtime      time.Duration
+		before, after func(*featureTest) // the restart
+		isDuplicate   bool
+	}{
+		"generated ID":                {generated, time.Hour, nothing, pass(110), true},
+		"after the extended window":   {generated, time.Hour, nothing, pass(130), false},
+		"own ID":                      {"daily", time.Hour, nothing, nothing, false},
+		"purge before the stop":       {generated, time.Hour, purge, nothing, false},
+		"purge after the start":       {generated, time.Hour, nothing, purge, false},
+		"purge within the window":     {generated, time.Minute, nothing, purge, true},
+		"another stream stored later": {generated, time.Hour, storeLater, pass(30), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := openFeatureTest(t, t.TempDir())
+			r.api("STREAM.CREATE.F", `{"name":"F","subjects":["f.>"]}`)
+			r.put("f.a", "1", "Nats-Msg-Id: "+tc.id)
+			tc.before(r)
+			r.restart(tc.downtime)
+			tc.after(r)
+			ack := r.put("f.a", "1", "Nats-Msg-Id: "+tc.id)
+			if strings.Contains(ack, "duplicate") != tc.isDuplicate {
+				t.Errorf("the second copy got %s", ack)
+			}
+		})
+	}
 }
 
 func TestQuietStreamRemovesExpiredIDsFromDisk(t *testing.T) {
