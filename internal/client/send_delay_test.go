@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"slices"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/testsupport/testenv/virtualtime"
 )
 
@@ -70,15 +72,15 @@ func TestWaitAfterRestart(t *testing.T) {
 		queued  []message
 		want    time.Duration
 	}{
-		"a new process":               {id: "new", queued: []message{plain}, want: RestartWait},
-		"a request and a message":     {id: "new", queued: []message{request, plain}, want: RestartWait},
-		"a reply subject":             {id: "new", queued: []message{withReply}, want: RestartWait},
+		"a new process":               {id: "new", queued: []message{plain}, want: natsGoWait},
+		"a request and a message":     {id: "new", queued: []message{request, plain}, want: natsGoWait},
+		"a reply subject":             {id: "new", queued: []message{withReply}, want: natsGoWait},
 		"the same process":            {id: "N", queued: []message{plain}, want: RestartWait},
-		"only the name of a cluster":  {id: "new", cluster: "east", queued: []message{plain}, want: RestartWait},
+		"only the name of a cluster":  {id: "new", cluster: "east", queued: []message{plain}, want: natsGoWait},
 		"a cluster":                   {id: "new", cluster: "east", peers: []string{"other:4222"}, queued: []message{plain}},
 		"only requests and acks":      {id: "new", queued: []message{request, ack}},
 		"nothing is queued":           {id: "new"},
-		"messages have a maximum age": {id: "new", queued: []message{plain}, cfg: Config{AwayAge: time.Minute}, want: RestartWait},
+		"messages have a maximum age": {id: "new", queued: []message{plain}, cfg: Config{AwayAge: time.Minute}, want: natsGoWait},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, tc.cfg, func(r *rig) {
@@ -100,6 +102,28 @@ func TestWaitAfterRestart(t *testing.T) {
 					t.Errorf("%d messages arrived, want %d", len(got), len(tc.queued))
 				}
 			})
+		})
+	}
+}
+
+// nats.go tries again every 2 s, plus up to 0.1 s, or up to 1 s with TLS.
+func TestWaitAfterRestartCoversNatsGo(t *testing.T) {
+	for hasTLS, want := range map[bool]time.Duration{false: 2350 * time.Millisecond, true: 3250 * time.Millisecond} {
+		virtualtime.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			var cfg Config
+			if hasTLS {
+				ca := pki.New(t)
+				tlsPeer(r.peer, ca.Server("broker"))
+				cfg.TLS = &tls.Config{RootCAs: ca.Pool()}
+			}
+			r.peer.start()
+			r.connect(cfg)
+			r.stop()
+			r.publish("1")
+			r.restart("new")
+			r.wantWait(want)
+			r.end()
 		})
 	}
 }
