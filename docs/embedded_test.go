@@ -59,8 +59,7 @@ func TestEmbeddedBroker(t *testing.T) {
 			}
 
 			orders := make(chan string, 2)
-			_, err = sub.SubscribeFunc("orders.>", func(m *subscriber.Msg) { orders <- string(m.Data) },
-				subscriber.Replay(subscriber.Durable("billing"), subscriber.FromBeginning()))
+			_, err = sub.SubscribeFunc("orders.>", func(m *subscriber.Msg) { orders <- string(m.Data) }, subscriber.Replay(subscriber.Durable("billing")))
 			testenv.Must(t, err)
 			if got := testenv.Await(t, order, orders); got != order {
 				t.Errorf("got %q, want %q", got, order)

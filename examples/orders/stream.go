@@ -21,7 +21,6 @@ func StartWithStream(ctx context.Context, url string) (*StreamApp, error) {
 	sub, err := subscriber.Connect(ctx, url, subscriber.Config{
 		Name:       "orders",
 		KeepTrying: true,
-		OnEvent:    func(e subscriber.Event) { log.Print(e) },
 	})
 	if err != nil {
 		return nil, err
@@ -43,7 +42,7 @@ func (a *StreamApp) subscribe(ctx context.Context) error {
 	if _, err := pub.EnsureStream(ctx, stream); err != nil {
 		return err
 	}
-	// The ledger is in memory, so each start reads all orders. With a database, add subscriber.Durable("orders"):
+	// The ledger is in memory, so each start reads all orders. With a database, use subscriber.Durable("orders"):
 	// the next start then continues after the last handled order.
 	allOrders := subscriber.Replay(subscriber.FromBeginning())
 	if _, err := a.sub.SubscribeFunc("orders.>", func(m *subscriber.Msg) { a.book(m.Data) }, allOrders); err != nil {

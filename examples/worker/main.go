@@ -42,7 +42,7 @@ func main() {
 
 // run calls work for each job, until ctx is done. A job can run again after a crash, so work must allow that.
 func run(ctx context.Context, url string, work func(context.Context, string) error, firstDelay time.Duration) error {
-	sub, err := subscriber.Connect(ctx, url, subscriber.Config{OnEvent: func(e subscriber.Event) { log.Print(e) }})
+	sub, err := subscriber.Connect(ctx, url, subscriber.Config{})
 	if err != nil {
 		return err
 	}
