@@ -13,15 +13,10 @@ import (
 func TestHints(t *testing.T) {
 	withOrders(t, func(t *testing.T, url string, _ jetstream.JetStream) {
 		for _, tc := range []struct{ args, hint string }{
-			{"sub orders.> --durable=empty --wait=50ms", ""},
 			{"pub orders.1 x -J --every=1ms", "add --count"},
 			{"pub orders.1 x -J --every=1ms --count=1", ""},
 			{"pub orders.2 x -J", ""},
 			{"pub orders.1 - --every=1ms", ""},
-			{"sub orders.> --durable=late --wait=50ms --json", "skips older messages in the stream (up to 3)"},
-			{"sub orders.> --durable=late --wait=50ms", ""},
-			{"sub orders.> --durable=second --start-sequence=2 --count=1", "(up to 1)"},
-			{"sub orders.2 --durable=all --all --count=1", ""},
 			{"sub jobs.# --wait=50ms --json", "matches only itself"},
 			{"pub jobs* x", `"jobs*" is not a wildcard`},
 			{"stream add A --subjects=a* --max-age=7s", `"a*" matches only itself`},
@@ -29,7 +24,7 @@ func TestHints(t *testing.T) {
 			{"stream add C --subjects=c.> --max-age=0", ""},
 		} {
 			stdout, stderr := run(t, 0, append(strings.Fields(tc.args), url)...)
-			hints := strings.Count(stderr, "hint:") + strings.Count(stderr, "skips")
+			hints := strings.Count(stderr, "hint:")
 			if !strings.Contains(stderr, tc.hint) || hints != min(len(tc.hint), 1) {
 				t.Errorf("%s: printed %q, want the hint %q", tc.args, stderr, tc.hint)
 			}

@@ -114,8 +114,11 @@ func TestSubReportsANewConsumer(t *testing.T) {
 		}
 		run(t, 0, "pub", url, "orders.1", "x", "-J", "--count=5")
 		const note = "created the consumer d of stream ORDERS; it starts at sequence "
-		if got := sub("--durable=d", "--all"); !strings.Contains(got, note+"1\n") {
+		if got := sub("--durable=d"); !strings.Contains(got, note+"1\n") {
 			t.Errorf("the first run printed %q", got)
+		}
+		if got := sub("--durable=late", "--new"); !strings.Contains(got, "it starts at sequence 6\n") {
+			t.Errorf("the first run with --new printed %q", got)
 		}
 		if got := sub("--durable=d") + sub("--new"); strings.Contains(got, "created") {
 			t.Errorf("runs that create no durable consumer printed %q", got)
@@ -126,7 +129,7 @@ func TestSubReportsANewConsumer(t *testing.T) {
 		createStream(t, js, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
 		run(t, 0, "pub", url, "orders.1", "x", "-J", "--count=3")
 		got := sub("--durable=d", "--json")
-		if !strings.Contains(got, `"type":"note"`) || !strings.Contains(got, note+`4"`) {
+		if !strings.Contains(got, `"type":"note"`) || !strings.Contains(got, note+`1"`) {
 			t.Errorf("the run at the new stream printed %q", got)
 		}
 	})
