@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"vigil/internal/jsapi"
 	"vigil/internal/programs/cli"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -20,7 +21,6 @@ func noStreamError(subj string) error {
 
 // JetStream's codes for a refused message.
 const (
-	codeAccountFull = 10002
 	codeServerFull  = 10023
 	codeStoreFailed = 10077 // also for each limit of a stream
 )
@@ -31,7 +31,7 @@ func notStoredError(subj string, answer *publisher.JetStreamError) error {
 	switch {
 	case answer.ErrCode == codeStoreFailed && strings.HasPrefix(answer.Description, "maximum"):
 		return fmt.Errorf("the stream for %s is full, or too small for this message: %w; raise its limit with 'nats stream edit', or, in a work queue, let workers finish jobs", subj, answer)
-	case answer.ErrCode == codeAccountFull || answer.ErrCode == codeServerFull:
+	case answer.ErrCode == jsapi.ErrAccountFull || answer.ErrCode == codeServerFull:
 		return fmt.Errorf("the storage for streams is full: %w; raise the limit of the server or the account; 'vigil stream ls' shows what uses the space", answer)
 	}
 	return fmt.Errorf("the stream for %s has refused a message: %w", subj, answer)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/jsapi"
 	"vigil/publisher"
 )
 
@@ -24,7 +25,7 @@ func TestErrorsSuitAWorkQueue(t *testing.T) {
 // The stream may be a work queue.
 func TestFullStreamAdvisesNoDeletion(t *testing.T) {
 	deletion := regexp.MustCompile(`purge|delete|remove|stream rm`)
-	for _, code := range []int{codeStoreFailed, codeAccountFull, codeServerFull} {
+	for _, code := range []int{codeStoreFailed, jsapi.ErrAccountFull, codeServerFull} {
 		err := notStoredError("jobs", &publisher.JetStreamError{ErrCode: code, Description: "maximum bytes exceeded"})
 		if deletion.MatchString(err.Error()) {
 			t.Error(err)
