@@ -1,9 +1,29 @@
 package broker
 
 import (
+	"math"
+	"runtime"
 	"slices"
 	"testing"
 )
+
+func TestMemoryCeiling(t *testing.T) {
+	const mb = 1 << 20
+	for name, c := range map[string]struct{ budget, machine, want int64 }{
+		"default budget": {50 * mb, 200 * mb, 160 * mb},
+		"smaller budget": {10 * mb, 200 * mb, 160 * mb},
+		"tiny container": {8 * mb, 32 * mb, 16 * mb},
+		"larger budget":  {50*mb + 1, 200 * mb, math.MaxInt64},
+		"no budget":      {-1, 200 * mb, math.MaxInt64},
+	} {
+		if runtime.GOOS != "linux" {
+			c.want = math.MaxInt64
+		}
+		if got := memoryCeiling(c.budget, c.machine); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
 
 func TestMemoryReturn(t *testing.T) {
 	const mb = 1 << 20
