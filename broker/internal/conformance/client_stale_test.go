@@ -176,6 +176,33 @@ func TestVanishedClientIsStale(t *testing.T) {
 	})
 }
 
+// A client without subscriptions has 6 minutes, even if its machine does not answer. TCP then still delivers
+// the messages that it has sent during an outage.
+func TestSilentPublisherIsKept(t *testing.T) {
+	bubble(t, broker.Config{}, func(t *testing.T, n *memnet.Network) {
+		pub := dialMem(t, n)
+		defer pub.Conn.Close()
+		pub.ready(quiet)
+		time.Sleep(6*time.Minute - time.Second)
+
+		sub := dialMem(t, n)
+		defer sub.Conn.Close()
+		sub.ready(quiet)
+		sub.write("SUB a 1\r\n")
+		sub.flush()
+		pub.write("PUB a 0\r\n\r\n")
+		sub.expect("the publisher is still connected", "MSG a 1 0")
+
+		lastByte := time.Now()
+		_ = pub.Conn.SetReadDeadline(lastByte.Add(time.Hour))
+		rest, _ := io.ReadAll(pub.In)
+		took := time.Since(lastByte)
+		if took < 6*time.Minute || took > 7*time.Minute || !strings.HasSuffix(string(rest), "-ERR 'Stale Connection'\r\n") {
+			t.Errorf("closed after %v with %q, want 6 minutes and the -ERR", took, rest)
+		}
+	})
+}
+
 // Clients stay connected if they answer PINGs, or if they send other data and never
 // answer.
 func TestLivingClientsAreKept(t *testing.T) {
