@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/jwt/v2"
+	"github.com/nats-io/nkeys"
+
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testsupport/testbroker/memnet"
@@ -42,6 +45,36 @@ func TestAccountForbidsItsOwnKey(t *testing.T) {
 	strict := validClaims.with(ofAccount, `"limits"`, `"strict_signing_key_usage":true,"limits"`).operator(t)
 	if _, err := strict.Login(t.Context(), &broker.Credentials{JWT: theRole.sign(validClaims[ofRoleUser])}); err != nil {
 		t.Errorf("a user of a signing key: %v", err)
+	}
+}
+
+func TestKeyWithRoleOpensNoExport(t *testing.T) {
+	text := testenv.MustGet[string](t)
+	for _, hasRole := range []bool{false, true} {
+		a := newAuthority(t, "")
+		signer := testenv.MustGet[nkeys.KeyPair](t)(nkeys.CreateAccount())
+		exporter := a.add(func(c *jwt.AccountClaims) {
+			c.Exports.Add(&jwt.Export{Subject: "private", Type: jwt.Stream, TokenReq: true})
+			if hasRole {
+				role := jwt.NewUserScope()
+				role.Key = text(signer.PublicKey())
+				c.SigningKeys.AddScopedSigner(role)
+			} else {
+				c.SigningKeys.Add(text(signer.PublicKey()))
+			}
+		})
+		from := text(exporter.PublicKey())
+		importer := a.add(func(c *jwt.AccountClaims) {
+			token := jwt.NewActivationClaims(c.Subject)
+			token.IssuerAccount, token.ImportSubject, token.ImportType = from, "private", jwt.Stream
+			c.Imports.Add(&jwt.Import{Account: from, Subject: "private", Type: jwt.Stream, Token: text(token.Encode(signer))})
+		})
+		operator := testenv.MustGet[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
+		found := testenv.MustGet[*broker.FoundAccount](t)(operator.FindAccount(t.Context(), text(importer.PublicKey())))
+		problem := found.Rules.Imports[0].Problem
+		if isRefused := problem != ""; isRefused != hasRole {
+			t.Errorf("the key has a role: %v; the import's problem is %q", hasRole, problem)
+		}
 	}
 }
 
