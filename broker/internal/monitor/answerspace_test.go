@@ -41,7 +41,7 @@ func (hugeSource) Streams(q service.StreamQuery) *service.StreamReport {
 func TestLongAnswersAreRefused(t *testing.T) {
 	testenv.NeedAll(t)
 	m := New(Server{JetStream: true}, hugeSource{name: strings.Repeat("x", 1<<20)})
-	handler := m.HTTPServer(nil, slog.New(slog.DiscardHandler)).handler()
+	handler := m.HTTPServer(nil, slog.New(slog.DiscardHandler), nil).handler()
 	for path, want := range map[string]int{
 		"/jsz?consumers=1": http.StatusBadRequest, "/leafz?subs=1": http.StatusBadRequest, "/accountz": http.StatusBadRequest,
 		"/jsz?streams=1": http.StatusOK, "/leafz": http.StatusOK, "/status.json": http.StatusOK,
