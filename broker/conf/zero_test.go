@@ -390,13 +390,12 @@ func startStockStreams(t *testing.T, path string) (url string) {
 // Without file storage the broker needs no directory, and creates none.
 func TestNoFileStorageNeedsNoDirectory(t *testing.T) {
 	dir := t.TempDir()
-	t.Setenv("TMPDIR", dir)
-	t.Setenv("TMP", dir) // for Windows
+	t.Setenv("VIGIL_STORE_DIR", dir)
 	url := startStreams(t, write(t, "test.conf", "jetstream { max_memory_store: 100MB, max_file_store: 0 }"))
 	if got := useStreams(t, url); !strings.Contains(got, "CREATE.memory 0,") || !strings.Contains(got, "CREATE.file 10047,") {
 		t.Error(got)
 	}
-	if made, err := os.ReadDir(os.TempDir()); err != nil || len(made) > 0 {
-		t.Errorf("below the temporary directory there is %v: %v", made, err)
+	if made, err := os.ReadDir(dir); err != nil || len(made) > 0 {
+		t.Errorf("in the default directory there is %v: %v", made, err)
 	}
 }

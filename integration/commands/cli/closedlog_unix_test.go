@@ -30,7 +30,7 @@ func startUnread(t *testing.T, path string, args ...string) *unreadProcess {
 	defer writer.Close()
 	testenv.Must(t, reader.Close())
 	p := &unreadProcess{exec.Command(path, args...), make(chan struct{})}
-	p.Env = []string{"HOME=" + t.TempDir(), "PATH=" + os.Getenv("PATH")}
+	p.Env = []string{"HOME=" + t.TempDir(), "PATH=" + os.Getenv("PATH"), testenv.NoDefaultStore}
 	p.Stdout, p.Stderr = writer, writer
 	testenv.Must(t, p.Start())
 	// This goroutine ends with the process. The cleanup waits for it.

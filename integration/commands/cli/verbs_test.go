@@ -76,7 +76,7 @@ func startWith(t *testing.T, attributes *syscall.SysProcAttr, env []string, stdi
 	args = withLongHeartbeat(args)
 	newWords := func() *capture { return &capture{written: make(chan struct{}, 1)} }
 	c := &process{cmd: exec.Command(program(t), args...), stdout: newWords(), stderr: newWords(), ended: make(chan struct{})}
-	c.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
+	c.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), testenv.NoDefaultStore}, env...)
 	c.cmd.SysProcAttr = attributes
 	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = stdin, c.stdout, c.stderr
 	if err := c.cmd.Start(); err != nil {

@@ -84,5 +84,5 @@ func UserEnv() []string {
 			env = append(env, e)
 		}
 	}
-	return env
+	return append(env, testenv.NoDefaultStore)
 }
