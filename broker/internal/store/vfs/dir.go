@@ -7,13 +7,16 @@ import (
 	"path/filepath"
 )
 
+// lockName is the empty file that a process locks while it uses a [Directory].
+const lockName = "lock"
+
 // Dir returns a directory of the operating system as a file system. It creates the directory if it
 // does not exist. No other process can use the directory until Close.
 func Dir(path string) (*Directory, error) {
 	if err := makeDir(path); err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
-	lock, err := lockFile(filepath.Join(path, "lock"))
+	lock, err := lockFile(filepath.Join(path, lockName))
 	if err != nil {
 		return nil, fmt.Errorf("store: cannot lock %s, which another broker may be using: %w", path, err)
 	}

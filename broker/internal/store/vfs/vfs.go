@@ -2,7 +2,7 @@
 //
 // An [FS] is a file system with the few operations that a store needs. [Dir] returns one in a directory of the operating
 // system, and [Memory] one in memory. Tests implement FS to simulate a power loss or a failing disk. Functions such as
-// [ReadFile] and [Replace] work with any FS.
+// [ReadFile] and [Replace] work with any FS. [Directory.MoveTo] moves a whole store.
 //
 // Data is durable if it survives a power loss. To sync a file or a directory is to wait until its changes are durable.
 //
