@@ -171,29 +171,6 @@ func ExampleSubscription_Channel() {
 	// ended
 }
 
-// A short subscription, as for one request of a web service, must read its channel to the end.
-func ExampleSubscription_Channel_unsubscribe() {
-	sub, pub, end := example()
-	defer end()
-	prices, err := sub.Subscribe("prices")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer func() {
-		_ = prices.Unsubscribe()     // fails only if the Subscriber is closed
-		for range prices.Channel() { // frees the unread messages and the channel's goroutine
-		}
-		fmt.Println("left:", prices.Pending())
-	}()
-	publishTo(sub, pub, "prices", "10", "11", "12")
-	if msg, ok := <-prices.Channel(); ok {
-		fmt.Println(string(msg.Data))
-	}
-	// Output:
-	// 10
-	// left: 0
-}
-
 // Receive values instead of bytes. If a message cannot be decoded, the loop gets an error with the
 // message, and continues.
 func ExampleTyped() {

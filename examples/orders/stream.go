@@ -21,6 +21,7 @@ func StartWithStream(ctx context.Context, url string) (*StreamApp, error) {
 	sub, err := subscriber.Connect(ctx, url, subscriber.Config{
 		Name:       "orders",
 		KeepTrying: true,
+		OnEvent:    func(e subscriber.Event) { log.Print(e) },
 	})
 	if err != nil {
 		return nil, err
