@@ -110,7 +110,7 @@ func checkImage(t *testing.T, clone shell) {
 	const vigil = "docker exec vigil vigil"
 	m.store(t, vigil)
 	const outside = "curl --fail http://192.0.2.1:8222/healthz" // an address that other machines use
-	m.run(t, "/", outside)
+	m.run(t, "/", "curl --fail http://127.0.0.1:8222/healthz && ! "+outside)
 	m.run(t, "/clone", file)
 	m.checkStored(t, "docker exec -e NATS_USER=shop -e NATS_PASSWORD=change-me vigil vigil")
 	m.run(t, "/", outside)
