@@ -15,7 +15,8 @@
 // A route has the receivers of one subject. A target is one subscription in a route. Each publisher caches its routes.
 // Permissions and all features are checked when a route is made, so an ordinary message takes no lock and calls no
 // interface. If a client publishes to new subjects all the time, most of its routes are not cached, because caching would
-// cost more than it saves.
+// cost more than it saves. Above 4 KiB, a cache takes a route only at its second use, and all caches share a quarter of the
+// memory budget.
 //
 // # Fan-out
 //

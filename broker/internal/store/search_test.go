@@ -56,6 +56,25 @@ func TestSearchInABucket(t *testing.T) {
 	}
 }
 
+// A reader that is up to date examines each new message that it does not select. The number of subjects adds no work.
+func TestSearchAtTheEndUsesNoIndex(t *testing.T) {
+	workWith := func(subjects int) int {
+		st := streamInMemory(t, Limits{})
+		for i := range subjects {
+			st.Append(1, fmt.Appendf(nil, "key.%d.a", i), nil, nil)
+		}
+		st.Append(1, []byte("other"), nil, nil)
+		steps, found := work(st, st.State().Last, "key.*.a")
+		if found != 0 {
+			t.Errorf("found the message %d", found)
+		}
+		return steps
+	}
+	if few, many := workWith(1), workWith(200); many > few {
+		t.Errorf("the search takes %d steps with 200 subjects, and %d with one", many, few)
+	}
+}
+
 // Expire returns soon, and asks to be called again.
 func TestExpireInSteps(t *testing.T) {
 	st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{Age: 10}, nil)
