@@ -88,6 +88,17 @@ func TestEarlierStoreMoves(t *testing.T) {
 	wantOrder(t, DefaultDir(), "apples")
 }
 
+func TestCopyOfAnInterruptedMoveIsRemoved(t *testing.T) {
+	asNewUser(t)
+	storeOrder(t, DefaultDir(), "apples")
+	unused := filepath.Join(TemporaryDir(), storeDirName+".moved")
+	testenv.Must(t, os.MkdirAll(filepath.Join(unused, "streams"), 0o700))
+	wantOrder(t, DefaultDir(), "apples")
+	if exists(unused) {
+		t.Error("the old copy is still there, so a secure deletion would miss it")
+	}
+}
+
 func TestEarlierStoreStays(t *testing.T) {
 	wantUnmoved := func(t *testing.T) {
 		if !isOwnDir(filepath.Join(TemporaryDir(), storeDirName)) {

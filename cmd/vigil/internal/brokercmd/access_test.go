@@ -11,6 +11,7 @@ func TestLocalPortsNameTheLineToAdd(t *testing.T) {
 		clients    = "port 4222 serves only this machine without a login; to open it, write host: 0.0.0.0 in the last line"
 		webSocket  = "host: 0.0.0.0 in websocket { }"
 		leafNodes  = "host: 0.0.0.0 in leafnodes { }"
+		pages      = "write allowed_origins: "
 		monitoring = `http: "0.0.0.0:8222" in the file`
 	)
 	t.Setenv("VIGIL_CONTAINER", "")
@@ -18,11 +19,11 @@ func TestLocalPortsNameTheLineToAdd(t *testing.T) {
 		line, args string
 		want       []string
 	}{
-		{want: []string{clients, webSocket, leafNodes, monitoring}},
-		{line: "host: 127.0.0.1", want: []string{webSocket, leafNodes}},
+		{want: []string{clients, webSocket, pages, leafNodes, monitoring}},
+		{line: "host: 127.0.0.1", want: []string{webSocket, pages, leafNodes}},
 		{line: "authorization {token: a}", want: []string{monitoring}},
-		{args: "--addr 0.0.0.0", want: []string{webSocket, leafNodes, monitoring}},
-		{args: "--net 0.0.0.0 --http_host 0.0.0.0", want: []string{webSocket, leafNodes}},
+		{args: "--addr 0.0.0.0", want: []string{webSocket, pages, leafNodes, monitoring}},
+		{args: "--net 0.0.0.0 --http_host 0.0.0.0", want: []string{webSocket, pages, leafNodes}},
 	} {
 		flags := newBrokerFlags()
 		if err := flags.flags.Parse(append(strings.Fields(c.args), "-c", writeConf(t, "", ports+c.line))); err != nil {
