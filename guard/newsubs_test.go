@@ -40,6 +40,7 @@ func TestSubscriptionInAnOutage(t *testing.T) {
 			c.inOutage(nc)
 			time.Sleep(time.Second)
 
+			guard.Client(nc).Report() // counts the outage so far
 			b.Heal(t)
 			for range liveness.MaxPongWait/time.Second + 1 {
 				b.Publish(t, "old", nil)
@@ -49,12 +50,16 @@ func TestSubscriptionInAnOutage(t *testing.T) {
 			if _, deaf := guard.Status(nc).Deaf(); deaf {
 				t.Error("the connection receives, but its status is deaf")
 			}
+			guard.Client(nc).Report() // while a new subscription delays the event
 			link.Heal(t)
 
 			e := r.await(connection.EventResumed, 1)
 			coversAll := e.DeafFrom.Before(lost.At) && e.DeafTo.Equal(time.Now())
 			if coversAll != c.hasWindow || (e.Deaf() > 0) != c.hasWindow {
 				t.Error(e)
+			}
+			if total := guard.Client(nc).Report().Deaf; c.hasWindow && total != e.Deaf() {
+				t.Errorf("the report counts %v for a window of %v", total, e.Deaf())
 			}
 		})
 	}

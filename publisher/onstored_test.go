@@ -58,6 +58,32 @@ func TestPublishKeepsThePaceOfOnStored(t *testing.T) {
 	})
 }
 
+// Each upload alone fills KeepUnconfirmed until OnStored returns.
+func TestOnStoredDoesNotWaitForItself(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const uploads, keep = 3, 100_000
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		var pub *publisher.Publisher
+		var receipts atomic.Int64
+		pub = connectToOrders(t, b, publisher.Config{
+			Confirmed: true, NeedReceiver: true, KeepUnconfirmed: keep,
+			OnStored: func(m publisher.Msg, _ publisher.Stored) {
+				if m.Subject == "orders.receipt" {
+					receipts.Add(1)
+				} else if err := pub.Publish(withinAMinute(t), "orders.receipt", nil); err != nil {
+					t.Errorf("Publish in OnStored: %v", err)
+				}
+			},
+		})
+		for range uploads {
+			testenv.Must(t, pub.Publish(t.Context(), "orders.upload", make([]byte, 2*keep)))
+		}
+		if err := pub.Drain(t.Context()); err != nil || receipts.Load() != uploads {
+			t.Errorf("Drain returns %v, and %d of %d receipts are stored", err, receipts.Load(), uploads)
+		}
+	})
+}
+
 func TestDrainDoesNotWaitForOnStoredAfterItsDeadline(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const deadline = 2 * time.Second

@@ -60,6 +60,24 @@ func TestSubscriptionInAnOutage(t *testing.T) {
 	}
 }
 
+// Monitoring reads the report in the outage, and again while the event waits for the new subscription.
+func TestOutageCountsOnce(t *testing.T) {
+	afterOutage(t, "SUB b 2\r\n", func(t *testing.T, p *running, client, server *rawconn.Conn) {
+		answerPings(client)
+		for range liveness.MaxPongWait/time.Second + 1 {
+			p.Report()
+			testenv.Must(t, server.Send(msg(1)))
+			time.Sleep(time.Second)
+		}
+		p.Report()
+		answerPings(server)
+		e := p.events.Next(t, connection.EventResumed)
+		if total := p.Report().Deaf; total != e.Deaf() {
+			t.Errorf("the report counts %v for a window of %v", total, e.Deaf())
+		}
+	})
+}
+
 // The PONG waits behind a backlog, which the client reads slowly. The event does not wait for all of it.
 func TestSlowClientSubscribesInAnOutage(t *testing.T) {
 	afterOutage(t, "SUB b 2\r\n", func(t *testing.T, p *running, client, server *rawconn.Conn) {
