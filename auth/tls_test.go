@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testkit/pki"
 )
 
 // handshake does a TLS handshake between a client and a server, and returns the client's error. Like

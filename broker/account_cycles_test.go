@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func serviceImport(exporter int, subject string) Import {

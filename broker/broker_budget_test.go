@@ -12,7 +12,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // checkLedger waits until no memory is charged to any client.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The configuration is reloaded again and again while messages are published. Clients that are

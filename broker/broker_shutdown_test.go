@@ -15,8 +15,8 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/internal/errno"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // Shutdown ends all clients, whatever they are doing: idle, being closed after a protocol

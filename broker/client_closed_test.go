@@ -14,7 +14,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // connz requests /connz.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testkit/memnet"
 )
 
 // FuzzSession lets one client send any input, in two writes that are split at cut.

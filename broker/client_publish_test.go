@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker/internal/mem"
 	"vigil/internal/failover"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // discardStream is a transport that accepts and discards all output.

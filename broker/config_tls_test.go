@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestTLSWithoutCertificate(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // TestChurn connects, subscribes and disconnects in all possible ways. Nothing may be

@@ -16,7 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // TestStorm connects and disconnects clients of all kinds as fast as possible, with one, two and

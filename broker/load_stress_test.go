@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // TestStress runs publishers, stable subscribers, and subscribers that keep subscribing and

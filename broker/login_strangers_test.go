@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // distantListener accepts connections that seem to come from another machine.

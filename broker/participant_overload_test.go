@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 )
 

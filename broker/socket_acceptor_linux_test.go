@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/service"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // Accepted sockets send at once, and the kernel buffers little unsent output. This also holds for

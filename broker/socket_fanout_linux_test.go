@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // While the broker delivers one message to thousands of subscribers, another client's

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testkit/pki"
 )
 
 // dialTLS connects to a broker with HandshakeFirst.

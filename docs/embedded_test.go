@@ -10,7 +10,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/jetstream"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

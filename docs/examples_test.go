@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 

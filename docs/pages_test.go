@@ -120,7 +120,7 @@ var (
 func TestCommandsOfThePages(t *testing.T) {
 	known := make(map[string]bool) // "vigil sub", "vigil sub --queue", "vigil sub -q"
 	for _, list := range []string{"vigil", "vigil-lab"} {
-		for line := range strings.Lines(readFile(t, "internal/testsupport/testenv/compat/"+list+".txt")) {
+		for line := range strings.Lines(readFile(t, "internal/testenv/compat/"+list+".txt")) {
 			var command []string
 			for _, w := range strings.Fields(line) {
 				command = append(command, w)

@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

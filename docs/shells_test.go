@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const (
@@ -103,7 +103,7 @@ var (
 
 func TestHelpAndHintsSuitEveryShell(t *testing.T) {
 	examples := 0
-	for _, dir := range []string{"cmd", "guard", "internal/programs", "publisher", "subscriber"} {
+	for _, dir := range []string{"cmd", "guard", "internal/cli", "internal/doctor", "internal/move", "internal/proxy", "publisher", "subscriber"} {
 		err := fs.WalkDir(repository, dir, func(name string, _ fs.DirEntry, err error) error {
 			if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 				return err

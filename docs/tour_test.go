@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var (

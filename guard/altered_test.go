@@ -13,7 +13,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const natsModule = "github.com/nats-io/nats.go"

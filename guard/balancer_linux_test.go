@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // A load balancer ends TLS, and closes the connection of a dead server. The program has nats.go's defaults, and a real socket.

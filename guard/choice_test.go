@@ -10,8 +10,8 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // nats.go removes a server that has reached MaxReconnects from its list, and continues with the others.

@@ -10,7 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // A Close that waited for its own caller would end only at its limit.

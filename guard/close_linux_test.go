@@ -16,9 +16,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testkit/pki"
 )
 
 // owingPong returns a guarded connection, and its server's side. That server has read the guard's first PING, and has not

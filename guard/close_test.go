@@ -18,8 +18,8 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // opaqueDialer returns connections that have only the methods of net.Conn.

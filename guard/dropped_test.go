@@ -10,8 +10,8 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestDroppedMessagesAreCounted(t *testing.T) {

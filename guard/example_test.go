@@ -16,7 +16,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // dial connects as a program does that stays with nats.go.

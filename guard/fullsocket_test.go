@@ -15,7 +15,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // unbuffered is a dialer for one connection without a send buffer. Between stop and resume, a write

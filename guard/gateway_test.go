@@ -26,9 +26,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/memnet"
+	"vigil/internal/testkit/pki"
 )
 
 // In memory, nothing shows that the gateway's machine is alive. So the guard would delay nats.go's answer to the gateway's bytes,

@@ -16,7 +16,7 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

@@ -14,8 +14,8 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 const healthyInfo = `{"stream_name":"S","name":"c","config":{"max_waiting":2},"num_waiting":1}`

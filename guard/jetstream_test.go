@@ -20,9 +20,9 @@ import (
 	streams "vigil/broker/jetstream"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testbroker/embedded"
-	"vigil/internal/testsupport/testbroker/faultproxy"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/embedded"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // numbers collects the numbers that a consumer receives.

@@ -12,7 +12,7 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/kitreport"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

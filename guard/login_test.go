@@ -13,9 +13,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/pki"
 )
 
 // startTLSCluster starts n servers whose certificate is valid for name. change gets the options of each one.

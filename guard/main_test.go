@@ -15,9 +15,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testbroker/faultproxy"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // patience limits the wait for events that must happen.

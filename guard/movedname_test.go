@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // elsewhere is a name server whose only address has no server of a test.

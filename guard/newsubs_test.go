@@ -10,7 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The connection survives an outage. The server's data arrives first, and the program's only after the wait for a PONG.

@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // kitDialer reaches a server of the test kit without a socket.

@@ -12,7 +12,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // deadPlacement imitates a cluster that has assigned a consumer to a dead server: requests to create a consumer with

@@ -14,7 +14,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/lines"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // These tests need the kernel's acknowledgements, so they run in real time.

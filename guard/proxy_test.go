@@ -12,7 +12,7 @@ import (
 	"vigil/guard"
 	"vigil/internal/failover"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // These tests need the kernel's acknowledgements, so they run in real time.

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestDialDirectly(t *testing.T) {

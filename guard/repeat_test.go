@@ -20,8 +20,8 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func repeatRequest(t *testing.T, nc *nats.Conn) error {

@@ -10,7 +10,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestCompleteURL(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // inMemory is a program's own dialer for tests in virtual time.

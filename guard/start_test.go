@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Tests in real time start nats-server with these functions, so that a pause of the machine cannot fail a login.

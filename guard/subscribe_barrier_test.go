@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // Each barrier runs after the messages before it. The handler blocks until all are queued.

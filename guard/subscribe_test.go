@@ -12,7 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // These tests have one server. Those with a cluster are in integration/noloss/twoservers.

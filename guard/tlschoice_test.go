@@ -15,9 +15,9 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/pki"
 )
 
 // systemCA replaces the system's CAs in this process. A client trusts it without an option, which would turn TLS on.

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // lateDialer is a program's own dialer. Its connections fail after onFail, which publishes a message.

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // shortFlusherTimeout ends before the guard's next PING, whose wait for nats.go's lock would stop

@@ -7,7 +7,7 @@ import (
 	"time"
 	"unsafe"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // randomConfig returns a valid Config with times from a few milliseconds to minutes.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"vigil/integration/internal/endings"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // quickSeeds has these programs. Choose them again if you change the generator.

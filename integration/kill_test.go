@@ -3,11 +3,11 @@ package integration_test
 import (
 	"testing"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

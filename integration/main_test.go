@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"vigil/integration/internal/endings"
-	"vigil/integration/internal/rig"
+	"vigil/internal/lab/rig"
 )
 
 func TestMain(m *testing.M) {

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -18,7 +18,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testkit/pki"
 )
 
 // rules is a file with alerting rules for Prometheus. It has all fields that the files in this directory use.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"vigil/health"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // dashboardQueries returns the queries of the dashboard's panels and variables, with values for Grafana's variables.

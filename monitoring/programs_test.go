@@ -17,9 +17,9 @@ import (
 	"vigil/guard"
 	"vigil/health"
 	"vigil/heartbeat"
-	"vigil/internal/programs/proxy"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/proxy"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const scrapeInterval = 20 * time.Second

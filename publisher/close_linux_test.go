@@ -9,8 +9,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -6,8 +6,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -13,9 +13,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 )
 

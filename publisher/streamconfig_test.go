@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 

@@ -3,7 +3,7 @@ package subscriber
 import (
 	"testing"
 
-	"vigil/internal/testsupport/testenv/clientconfig"
+	"vigil/internal/testenv/clientconfig"
 )
 
 func TestClientConfigHasAllSettings(t *testing.T) { clientconfig.Check(t, Config.clientConfig) }

@@ -7,7 +7,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/jsapi"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // IsReaderReleased reports whether the Subscriber has no reference to the reader of s.

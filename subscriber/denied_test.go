@@ -8,9 +8,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

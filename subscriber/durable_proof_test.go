@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

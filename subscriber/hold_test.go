@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestPausedReader(t *testing.T) {

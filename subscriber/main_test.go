@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"
 )
 

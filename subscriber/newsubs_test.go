@@ -15,9 +15,9 @@ import (
 	"vigil/health"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 

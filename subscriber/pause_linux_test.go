@@ -6,8 +6,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"
 )
 

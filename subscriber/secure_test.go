@@ -22,10 +22,10 @@ import (
 
 	"vigil/auth"
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber/internal/jsclient"
 )

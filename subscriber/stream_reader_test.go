@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

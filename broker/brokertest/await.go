@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 const (

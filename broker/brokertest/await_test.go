@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // After AwaitSubscribers the subscription receives every message.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // worker returns a client in memory with that name and a subscription, perhaps in a queue group.

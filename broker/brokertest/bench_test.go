@@ -10,9 +10,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // The cost of a broker for one test. The cleanups of the benchmark itself would only run at its end, so

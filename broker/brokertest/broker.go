@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/embedded"
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/embedded"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // Broker is a broker for one test. Its fault methods, such as Crash, affect all clients. The same

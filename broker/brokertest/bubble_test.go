@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 

@@ -2,7 +2,7 @@ package brokertest
 
 import (
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // Config configures the broker of a test. All fields are optional: the zero Config means a broker with

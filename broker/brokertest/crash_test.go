@@ -6,7 +6,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The first example of the manual.

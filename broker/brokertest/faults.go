@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // faults has the methods that begin and end faults, for the whole broker or for one client.

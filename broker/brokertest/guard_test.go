@@ -22,8 +22,8 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/programs/proxy"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/proxy"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -14,7 +14,7 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/kitreport"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // outage is a fault and its end.

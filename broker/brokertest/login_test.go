@@ -15,8 +15,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testkit/pki"
 )
 
 // secured runs f with Vigil's broker and with nats-server, both with the same Config.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // enter returns a client in memory that is subscribed to orders.>.

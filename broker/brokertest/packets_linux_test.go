@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testbroker/faultproxy"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // unacknowledged returns how many segments the client's kernel has sent without an acknowledgement.

@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // eachInBubble runs f on each kind of broker, in virtual time.

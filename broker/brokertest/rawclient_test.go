@@ -12,8 +12,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/internal/errno"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // testTimeout is the timeout for everything that must happen.

@@ -13,7 +13,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // restricted start a broker whose user may have two subscriptions, but none to "secret".

@@ -17,8 +17,8 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/kitreport"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 

@@ -14,8 +14,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 

@@ -10,9 +10,9 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

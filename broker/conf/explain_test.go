@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testkit/pki"
 )
 
 // An error that the broker finds in the settings names the line in the file, too.

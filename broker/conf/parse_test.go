@@ -10,7 +10,7 @@ import (
 
 	stock "github.com/nats-io/nats-server/v2/conf"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // plain converts a value to the types of nats-server's parser.

@@ -12,7 +12,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // watchedOperator calls accepted at the end of each successful login.

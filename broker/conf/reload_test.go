@@ -18,7 +18,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // configOf returns the configuration in text, with a free port.

@@ -20,7 +20,7 @@ import (
 	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // testTimeout is the timeout for everything that must happen.

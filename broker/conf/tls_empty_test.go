@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"vigil/broker/conf"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestEmptyTLSBlock(t *testing.T) {

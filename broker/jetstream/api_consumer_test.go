@@ -10,8 +10,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // askAPI sends a request to the API. It returns the decoded answer, or else its status or error.

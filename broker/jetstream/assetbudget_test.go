@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // checkAssetTotal compares the running total of an idle engine with a new count.

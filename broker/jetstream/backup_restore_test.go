@@ -18,7 +18,7 @@ import (
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // archiveOfConsumers returns an archive without messages. Each of its n consumers has the given fields after its

@@ -3,7 +3,7 @@ package jetstream_test
 import (
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The scripts of these tests are explained at diskRig.

@@ -15,8 +15,8 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // diskRig runs scripts against a broker with the accounts A and B, whose disk it controls. Time passes only in "sleep".

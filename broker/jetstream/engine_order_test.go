@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // comparison passes the same random operations to two engines.

@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // newBusyEngine returns an engine with the usual budgets, and the stream S.

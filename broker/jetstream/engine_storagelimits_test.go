@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 const (

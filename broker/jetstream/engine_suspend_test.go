@@ -10,7 +10,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/internal/store/vfs"
 	"vigil/internal/jsapi"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // failingEngine has the stream D on a disk whose commits can fail. D has the messages 1 to 4, with the subjects d.1 to d.4.

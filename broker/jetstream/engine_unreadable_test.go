@@ -18,7 +18,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // unreadableRig is a broker that can be restarted. Its first stream is BAD, with storedInBad messages and the consumer C.

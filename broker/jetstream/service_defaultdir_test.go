@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // asNewUser gives the test its own home, and its own directory for temporary files.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestFileWaits(t *testing.T) {

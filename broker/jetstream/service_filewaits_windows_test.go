@@ -13,7 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // holdFile opens a file as another program would. share is the access that it leaves to others.

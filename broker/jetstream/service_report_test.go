@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // Tools for nats-server read the streams from /jsz, and find out from the other answers that there are streams.

@@ -13,7 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/service"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // askMonitor returns the HTTP status and the body of an answer, with a space between them.

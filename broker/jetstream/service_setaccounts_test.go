@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // An account that loses JetStream keeps its streams on disk, with their consumers and message IDs. The

@@ -13,8 +13,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // connectToStore starts a broker with the streams in dir, and returns a connection to it.

@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // SlowDisk controls the syncs of a store. Its zero value passes them on.

@@ -17,8 +17,8 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // While the disk is full, new messages for streams on disk are refused, and those for streams in

@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // brokerVariable makes a process of this test run a broker. Its value has the port, the monitoring

@@ -10,8 +10,8 @@ import (
 
 	"vigil/broker/jetstream"
 	"vigil/broker/jetstream/internal/output"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // The scripts of these tests are explained at diskRig.

@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 var syncTime = flag.Duration("sync", 10*time.Millisecond, "how long each sync of Vigil's broker takes in BenchmarkSlowDisk")

@@ -14,8 +14,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/wire"
 )
 

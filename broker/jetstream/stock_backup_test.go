@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // Both brokers restore the backups of both, and those in the format of older nats-servers.

@@ -20,9 +20,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Random requests get the same answers from Vigil and from nats-server, even after restarts of

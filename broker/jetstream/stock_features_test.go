@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/subject"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // Streams with TTLs, transforms, schedules, counters and batches answer like those of nats-server, and

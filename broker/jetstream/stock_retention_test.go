@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // With the retention policies workqueue and interest, streams have the same messages as in

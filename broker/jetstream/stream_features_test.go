@@ -12,7 +12,7 @@ import (
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

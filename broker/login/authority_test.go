@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // authority is an operator with two accounts.

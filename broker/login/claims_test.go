@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // rules has every field of the JWTs of operators, accounts and users, and how the broker follows it:

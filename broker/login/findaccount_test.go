@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // FindAccount reports when an activation token expires, and names the claims that have no effect.

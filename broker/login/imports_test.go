@@ -13,8 +13,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // Vigil and nats-server accept the same imports of accounts with JWTs.

@@ -18,7 +18,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/conf"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const testTimeout = testenv.Patience

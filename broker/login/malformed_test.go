@@ -18,8 +18,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/conf"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // signer signs claims that package jwt would refuse or correct. Its key is fixed, so that a failure can be repeated.

@@ -20,8 +20,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // apiResponse is the part of a response that is the same for both brokers.

@@ -17,9 +17,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 )
 
 func TestAccountForbidsItsOwnKey(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/websocket"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 //go:embed testdata/browser.html

@@ -19,9 +19,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/natsserver"
 )
 
 // However a connection ends, the last words and a close frame arrive, with the code that nats-server sends.

@@ -13,7 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // nginx forwards a request as HTTP/1.0 unless it has proxy_http_version.

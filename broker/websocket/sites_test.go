@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // sitesPage tries the WebSocket and the monitoring, posts the results, and opens the page that the answer names.

@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // subscribe connects a client with a receive buffer of fixed size, which subscribes to x.

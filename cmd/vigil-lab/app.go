@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/app"
+	"vigil/cmd/vigil-lab/internal/app"
+	"vigil/internal/cli"
 	"vigil/internal/lab/fault"
-	"vigil/internal/programs/cli"
 )
 
 // maxAppRate is lower than maxRate, because it applies to each activity of each client, and many write to three disks.

@@ -15,13 +15,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/cmd/vigil-lab/internal/bench"
+	"vigil/cmd/vigil-lab/internal/bench/client"
+	"vigil/cmd/vigil-lab/internal/bench/herd"
+	"vigil/cmd/vigil-lab/internal/matrix"
+	"vigil/internal/cli"
 	"vigil/internal/lab"
-	"vigil/internal/lab/bench"
-	"vigil/internal/lab/bench/client"
-	"vigil/internal/lab/bench/herd"
 	"vigil/internal/lab/fault"
-	"vigil/internal/lab/matrix"
-	"vigil/internal/programs/cli"
 )
 
 const benchHelp = `Compare Vigil's broker with nats-server: CPU time, rate, latency and memory. The two take

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // A wrong command line returns an error of one line, before the measurement begins.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/cmd/vigil-lab/internal/growth"
+	"vigil/internal/cli"
 	"vigil/internal/lab"
-	"vigil/internal/lab/growth"
-	"vigil/internal/programs/cli"
 )
 
 const delaysHelp = `Does long work in one stream delay the others? A stream on disk has a million messages. The

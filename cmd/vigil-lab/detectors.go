@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/detectorsim"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/detectorsim"
+	"vigil/internal/cli"
 )
 
 const detectorsHelp = `Simulate failure detectors in models of networks, and measure how soon they detect a dead

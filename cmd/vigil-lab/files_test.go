@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestCheckFilesKeepsALinkToANewReport(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/growth"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/growth"
+	"vigil/internal/cli"
 )
 
 const growthHelp = `Does an operation cost more if the broker stores more? Each operation is measured at two

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/experiments"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/experiments"
+	"vigil/internal/cli"
 )
 
 func idleCommand() *cobra.Command {

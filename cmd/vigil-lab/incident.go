@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/cmd/vigil-lab/internal/experiments"
+	"vigil/internal/cli"
 	"vigil/internal/lab"
-	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
-	"vigil/internal/programs/cli"
 )
 
 const incidentHelp = `Simulate that a server's host loses power. The clients receive no FIN and no RST, so

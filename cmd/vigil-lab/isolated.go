@@ -6,8 +6,8 @@ import (
 	"os"
 	"runtime"
 
+	"vigil/internal/cli"
 	"vigil/internal/lab/fault"
-	"vigil/internal/programs/cli"
 )
 
 // runIsolated runs f in a new network namespace, if the kernel allows it. Only a new process can have one. So the first

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/lesson"
-	"vigil/internal/lab/report"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/lesson"
+	"vigil/cmd/vigil-lab/internal/report"
+	"vigil/internal/cli"
 )
 
 const lessonHelp = `Show a textbook heartbeat over TCP, without NATS. If the client has received nothing for

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/lesson"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/lesson"
+	"vigil/internal/cli"
 )
 
 const keepAliveHelp = `Try TCP keep-alive, the kernel's own heartbeat, in four cases: the peer is alive, it has

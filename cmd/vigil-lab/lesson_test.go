@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/lab/lesson"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/lesson"
+	"vigil/internal/cli"
 )
 
 // A wrong command line returns an error of one line, before the experiment begins.

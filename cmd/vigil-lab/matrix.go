@@ -14,12 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/cmd/vigil-lab/internal/matrix"
+	"vigil/cmd/vigil-lab/internal/report"
+	"vigil/internal/cli"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/lab/matrix"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/lab/report"
-	"vigil/internal/programs/cli"
 )
 
 const matrixHelp = `Try many clients (the contenders) with many faults. In some faults the broker is dead, in

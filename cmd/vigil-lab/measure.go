@@ -11,9 +11,9 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 
+	"vigil/cmd/vigil-lab/internal/report"
+	"vigil/internal/cli"
 	"vigil/internal/lab/fault"
-	"vigil/internal/lab/report"
-	"vigil/internal/programs/cli"
 )
 
 // measurement is the work of a command such as vigil-lab idle: it measures once and writes the results. R is the type

@@ -3,9 +3,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/experiments"
+	"vigil/cmd/vigil-lab/internal/experiments"
+	"vigil/internal/cli"
 	"vigil/internal/lab/fault"
-	"vigil/internal/programs/cli"
 )
 
 // registerMode adds the flag --mode.

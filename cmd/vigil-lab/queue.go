@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/experiments"
-	"vigil/internal/programs/cli"
+	"vigil/cmd/vigil-lab/internal/experiments"
+	"vigil/internal/cli"
 )
 
 // maxRate is the highest rate, in messages a second, at which the lab can publish on a busy machine.

@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/experiments"
+	"vigil/cmd/vigil-lab/internal/experiments"
 )
 
 const rebootAbout = `A server's host loses power, is off for 30 s, and starts again. The server has 15 idle

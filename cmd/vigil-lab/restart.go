@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"vigil/internal/lab/experiments"
+	"vigil/cmd/vigil-lab/internal/experiments"
 )
 
 const restartAbout = `The subscribers' server, one of three nats-servers, ends in lame duck mode and starts

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The progress line fits into the terminal.

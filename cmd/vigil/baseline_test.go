@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/testsupport/testenv/compat"
+	"vigil/internal/testenv/compat"
 )
 
 // Commands, flags and exit statuses stay the same, because scripts use them.
@@ -14,5 +14,5 @@ func TestBaseline(t *testing.T) {
 	for status, name := range output.StatusNames {
 		lines = append(lines, fmt.Sprintf("vigil check: exit status %d: %s", status, name), fmt.Sprintf("vigil doctor: exit status %d: %s", status, name))
 	}
-	compat.Check(t, "../../internal/testsupport/testenv/compat/vigil.txt", lines)
+	compat.Check(t, "../../internal/testenv/compat/vigil.txt", lines)
 }

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // These tests run each command in its simplest use. The other uses are tested in integration/commands/cli.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"vigil/cmd/vigil/internal/proxycmd"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // A flag adds up if its help describes a list. For the others, the last value wins.

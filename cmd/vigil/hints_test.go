@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // fail runs vigil, and returns its exit status and its output.

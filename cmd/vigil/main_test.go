@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // programEnv makes the test binary run the vigil program.

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/broker"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 func versionCommand() *cobra.Command {

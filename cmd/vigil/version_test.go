@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // runInProcess runs a command line in this process and returns its standard output.

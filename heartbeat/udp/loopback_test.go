@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // serve runs a Responder on the loopback until the test ends or stop is called.

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

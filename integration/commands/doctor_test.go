@@ -10,10 +10,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // thisHost is the address at which other hosts reach this one.

@@ -17,11 +17,11 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/integration/internal/commands"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
+	"vigil/internal/testenv/natsserver"
 )
 
 // The configuration files and the vigil commands come from docs/reference/leaf-and-move.md, with other ports. nats.go does the work

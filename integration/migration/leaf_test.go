@@ -12,9 +12,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 )
 
 // The hub of a leaf node fails. Requests work again in both directions over another hub, with the subscriptions from

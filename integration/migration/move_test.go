@@ -17,9 +17,9 @@ import (
 
 	"vigil/auth"
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
-	"vigil/internal/programs/move"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/move"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
-	"vigil/internal/programs/move"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/lab/rig"
+	"vigil/internal/move"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -10,10 +10,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 	"vigil/subscriber"
 )
 

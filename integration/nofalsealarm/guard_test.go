@@ -10,10 +10,10 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 	"vigil/subscriber"
 )
 

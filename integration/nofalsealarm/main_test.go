@@ -6,7 +6,7 @@ package nofalsealarm_test
 import (
 	"testing"
 
-	"vigil/integration/internal/rig"
+	"vigil/internal/lab/rig"
 )
 
 func TestMain(m *testing.M) { rig.Main(m) }

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 )
 
 // vigil pub writes numbers to a stream, and three vigil sub read it. The server is killed, then its host vanishes without

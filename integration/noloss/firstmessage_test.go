@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

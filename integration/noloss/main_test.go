@@ -7,9 +7,9 @@ import (
 	"os"
 	"testing"
 
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) {

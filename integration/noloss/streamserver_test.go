@@ -14,13 +14,13 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"vigil/integration/internal/commands"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/pki"
 )
 
 // streamServer is vigil broker or nats-server with JetStream, on a host of its own. Both read the same configuration file.

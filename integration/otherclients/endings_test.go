@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"testing"
 	"time"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 )

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // requireNodeEnv makes the tests fail that would be skipped because there is no Node.

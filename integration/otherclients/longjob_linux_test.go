@@ -15,9 +15,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/rawconn"
 )
 
 // Two subscribers answer no PING for over 30 s. With its defaults, the broker closes the one in Go, which must be stale.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/integration/internal/commands"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
 )
 
 // brokerEnv makes this binary run the broker with this name.

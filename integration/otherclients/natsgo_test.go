@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/integration/internal/commands"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
 )
 
 // The official JavaScript client passes all tests of the suite, with its defaults, which send a PING every 2 min, and

@@ -14,10 +14,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/integration/internal/rig"
 	"vigil/internal/lab"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/lab/rig"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

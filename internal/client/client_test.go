@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestConfigIsValidated(t *testing.T) {

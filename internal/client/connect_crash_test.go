@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/pki"
 	"vigil/internal/wire"
 )
 

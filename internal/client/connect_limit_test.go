@@ -12,7 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // queuedConn delays the server's first answers, as the queue of a busy server does.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // changingName is a name server. Its answers are 192.0.2.1, 192.0.2.2 and so on, up to the address that ends with last.

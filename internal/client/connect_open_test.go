@@ -12,8 +12,8 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/humantime"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // When a host is back, the client connects with the next new SYN, and does not wait until the kernel repeats an old

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // defaultLogOf runs a test in virtual time, and returns the kinds of the events that slog.Default() got meanwhile.

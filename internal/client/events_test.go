@@ -8,7 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestIteratorWithoutALoopIsFreed(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -13,7 +13,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/errno"
 	"vigil/internal/humantime"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestDetectionTimeWhenIdle(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestJetStreamAway(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/merge"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

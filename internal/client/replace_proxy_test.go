@@ -11,8 +11,8 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/failover"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // socketInMemory looks like a socket of a kernel without TCP_INFO.

@@ -10,8 +10,8 @@ import (
 
 	"vigil/auth"
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 

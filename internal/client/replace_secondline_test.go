@@ -15,8 +15,8 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 

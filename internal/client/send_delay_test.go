@@ -11,9 +11,9 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/pki"
 )
 
 // restart starts the peer again as a new process, and returns when the client has reported EventResumed.

@@ -15,9 +15,9 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/search"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/pki"
 )
 
 // A server refuses a client because of max_connections. The client is connected soon after another one has left, also

@@ -9,7 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

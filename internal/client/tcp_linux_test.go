@@ -12,8 +12,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // shrinkWindow gives new connections a small read buffer. After the handshake, that would be too late: the kernel would drop

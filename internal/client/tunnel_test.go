@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // sshChannel behaves like a channel of an SSH connection. It has no deadlines, and its Close only sends a message. That waits

@@ -10,7 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

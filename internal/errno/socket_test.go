@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The errors come from real sockets of this system.

@@ -9,7 +9,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
-	"vigil/internal/programs/proxy"
+	"vigil/internal/proxy"
 )
 
 // VigilProxyName is the name of nats.js behind "vigil proxy". That proxy runs on the client's host. It has nothing to do

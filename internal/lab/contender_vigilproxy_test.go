@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"vigil/connection"
-	"vigil/internal/programs/proxy"
+	"vigil/internal/proxy"
 )
 
 // If the client reconnects although the proxy has reported no loss, the lab counts a loss.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestPauseMeter(t *testing.T) {

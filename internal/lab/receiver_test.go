@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // A record reads what a reporter writes, however the bytes are split.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testkit/pki"
 )
 
 // Security is the path of a directory with the certificates for a broker that requires a login and TLS. "" is for brokers

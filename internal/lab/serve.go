@@ -23,7 +23,7 @@ import (
 	streams "vigil/broker/jetstream"
 	"vigil/broker/websocket"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testkit/pki"
 	"vigil/internal/wake"
 	"vigil/internal/wake/pairs"
 )

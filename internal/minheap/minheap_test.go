@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 type item struct{ value, index int }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // naiveValid checks the grammar in the simplest way.

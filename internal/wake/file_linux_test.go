@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func contentOf(t *testing.T, path string) string {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wake/pairs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // argumentStreams test the arguments of a client's operations.

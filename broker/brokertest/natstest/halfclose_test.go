@@ -13,9 +13,9 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // A client that half-closes gets the answers to all its input, and then a FIN without a delay.

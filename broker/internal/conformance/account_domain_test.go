@@ -12,7 +12,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // startWithLimitedUser starts a broker with the domain "here". The user admin may do everything.

@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // expiringExporter is an AccountFinder. Each user has an account of its own name. The account B imports a

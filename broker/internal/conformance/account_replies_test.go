@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // replyConfig has three accounts with streams. A reaches JetStream under several names, and B's API under apiName.

@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // startWithStreams starts a broker whose accounts A and B have streams in the domain "here". Each has a user with its

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // counted returns the metrics that only Vigil has, by name and label.

@@ -17,9 +17,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/natsserver"
 )
 
 // The same clients connect to Vigil and to nats-server. The monitoring of both must agree, except

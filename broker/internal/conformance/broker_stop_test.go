@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
+	"vigil/internal/testkit/pki"
 )
 
 // The backlog is larger than the buffers of a connection whose client has not begun to read.

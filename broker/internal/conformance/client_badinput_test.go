@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // badInput is a line of testdata/bad_input.tsv: input that no correct client sends, and

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 )
 

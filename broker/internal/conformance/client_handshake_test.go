@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testkit/memnet"
 )
 
 // A connection is closed without an -ERR if its first operation is not complete in time,

@@ -14,9 +14,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testkit/pki"
 )
 
 // endAfter connects twice. Each time it waits for INFO if getsInfo is set, sends data, and closes. On Linux, the second

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 )
 
 const memAddress = "broker:4222"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/memnet"
 )
 
 // A member of a queue group vanishes. Its messages are lost only until it is suspect. Then the

@@ -5,11 +5,11 @@ package conformance
 import (
 	"encoding/json"
 	"testing"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // Both brokers answer a traced message in the same way.

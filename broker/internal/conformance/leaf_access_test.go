@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker/conf"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The leaf logs in with a credentials file. Its own account has a JWT, too, and no clients at first.

@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // twoAccounts returns the accounts A and B, with the users a and b. B imports from A.

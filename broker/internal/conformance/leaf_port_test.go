@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // hubConfig returns the configuration of a broker with a leaf port, with times that suit a slow machine.

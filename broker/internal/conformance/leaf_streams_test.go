@@ -14,7 +14,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // streamPair is a leafPair with streams on both sides: the domain "edge" in Vigil, and "hub" in nats-server.

@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testkit/memnet"
 )
 
 // A client that does not log in in time gets an -ERR, whatever else it has sent.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // TestTLS connects the same clients to Vigil and to nats-server, with the same nats.conf. It runs

@@ -11,7 +11,7 @@ import (
 	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // TestLogins plays the scripts in testdata/logins to nats-server and to Vigil, with the

@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/conf"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) {

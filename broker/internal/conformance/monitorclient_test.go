@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // monitorClient sends requests to the monitoring port of a broker.

@@ -13,7 +13,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestLimitsOfClientsDoNotApplyToStreams(t *testing.T) {

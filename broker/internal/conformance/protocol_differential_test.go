@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -11,8 +11,8 @@ import (
 	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // rival is a running broker that is compared with the other one: Vigil's or nats-server.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // A script is a recorded dialogue between clients and a broker. A file in testdata contains one

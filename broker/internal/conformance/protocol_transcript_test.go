@@ -6,7 +6,7 @@ import (
 	"net"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // TestTranscripts runs every script against Vigil, with its own sockets and with a plain net.Conn.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"vigil/internal/errno"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv/rawconn"
 )
 
 // rawClient sends and expects lines of the protocol. If something else arrives, the test fails.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/mem"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const viaFar = "_GR_.123456.abcdef."

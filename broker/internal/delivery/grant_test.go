@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/internal/permit"
 	"vigil/internal/subject"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // With random permissions and subscriptions, clients only receive and publish messages whose

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/mem"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

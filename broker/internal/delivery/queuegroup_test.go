@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // A client joins and leaves a queue group. Publishers keep their routes, and no other group is

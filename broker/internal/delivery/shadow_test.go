@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"vigil/internal/subject"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func importInto(t *testing.T, a *testAccount, from, to string) []Import {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // A client sends an UNSUB with a maximum while several publishers are active, and then lowers the

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // During an attack, the broker's memory stays near the budget. A correct pair of clients

@@ -23,7 +23,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv/natsserver"
 )
 
 // childVariable holds the configuration of a broker in a child process. A broker's memory

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // While twice as many clients as CPUs publish at full speed, a client that sends a PING

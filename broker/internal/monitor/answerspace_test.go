@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/service"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // hugeSource has more streams, subscriptions of leaf nodes and names of accounts than fit into an answer.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/service"
-	"vigil/internal/programs/doctor"
+	"vigil/internal/doctor"
 )
 
 // brokenStore is a Source whose streams give no report.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // pollerRig is a poller with test clients. These write to pipes, and each of their worker turns

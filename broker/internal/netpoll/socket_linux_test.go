@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The kernel watches a socket until its last reference is gone. The duplicate in this test is such a reference.

@@ -8,7 +8,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/internal/failover"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // If a connection has taken all queued output and then stalls again, it gets the whole

@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // fakeStream is a transport that takes as many bytes as the test allows.

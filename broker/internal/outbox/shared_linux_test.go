@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/netpoll"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // memoryFiles returns the number of open files from newMemoryFile.

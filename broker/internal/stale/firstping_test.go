@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // nats.go fails to connect if a PING arrives before the first PONG.

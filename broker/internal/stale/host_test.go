@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/internal/failover"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestGoneHostIsFoundDespiteMoreMessages(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // onDisk opens a store in a directory of the operating system.

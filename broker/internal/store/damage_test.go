@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // filled returns a disk with a closed store. It has three streams of numbered messages. last is the

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // sharedDisk is a disk on which another program opens files, as on Windows.

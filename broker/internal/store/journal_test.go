@@ -9,8 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // scheduler runs a committer and a checkpoint one at a time. Each one waits before it renames or

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const writerVariable = "VIGIL_STORE_WRITER"

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // treeDisk adds the operations of [vfs.Tree] to a disk.

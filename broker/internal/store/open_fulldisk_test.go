@@ -14,7 +14,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 	"vigil/internal/errno"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var errNoSpace = func() error {

@@ -6,7 +6,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 	"vigil/internal/errno"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // unlistableFS cannot list one directory. It records the files that are opened for writing after that failure.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // fewDescriptors is a disk that can open only free more files.

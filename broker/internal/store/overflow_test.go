@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // gapDisk leaves out the bytes of a file between 16 KiB and nearly 4 GiB.

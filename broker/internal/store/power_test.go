@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // small returns a configuration in which a few messages fill a chunk, a segment or a journal file.

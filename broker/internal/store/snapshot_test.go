@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func encodeState(st *Stream) []byte { return contentOf(st.snapshot(st.savedPosition)) }

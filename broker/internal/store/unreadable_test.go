@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // blockedStore is a store in a real directory. Its stream A has a state and several files, and so has B.

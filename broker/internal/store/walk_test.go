@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // changingStream is a stream with many subjects, and the subject of each of its messages.

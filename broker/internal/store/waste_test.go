@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The ways in which a segment ends or is compacted.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"vigil/internal/subject"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // After failed work, the slot stays unused for a while. Successful work has no such

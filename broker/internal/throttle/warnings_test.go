@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestWarnings(t *testing.T) {

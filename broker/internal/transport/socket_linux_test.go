@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/netpoll"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // drain reads up to the end of the stream, even if there are no further events and a read returns

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // endless is a transport that always has data to read, and accepts all writes.

@@ -14,8 +14,8 @@ import (
 
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // BenchmarkBuckets compares the CPU time of the broker's process with that of nats-server, for buckets on disk with values

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"testing"
 
-	"vigil/integration/internal/commands"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/rawconn"
 )
 
 // unreadProcess is a program whose standard output and error go into a pipe without a reader.

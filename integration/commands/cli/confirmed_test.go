@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The first message is delivered, but the connection of its publisher is reset before the confirmation arrives.

@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/auth"
-	"vigil/internal/programs/doctor"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/doctor"
+	"vigil/internal/testenv/natsserver"
 	"vigil/subscriber"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"vigil/auth"
 	"vigil/broker"
-	"vigil/internal/programs/doctor"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/doctor"
+	"vigil/internal/testenv/natsserver"
 	"vigil/subscriber"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 func TestMistypedCommand(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv/natsserver"
 )
 
 // The command prints a hint while it waits for standard input. A signal stops it.

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // Stored messages are still there after a restart, with long and with short flags.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // Without any flag for the log, warnings go to standard error.

@@ -6,9 +6,9 @@ package cli_test
 import (
 	"testing"
 
-	"vigil/integration/internal/commands"
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
 )
 
 func TestMain(m *testing.M) {

@@ -5,7 +5,7 @@ package cli_test
 import (
 	"strings"
 	"testing"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv/rawconn"
 )
 
 // The flags for a login work as in nats-server.

@@ -16,10 +16,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testkit/pki"
 )
 
 // startProxy starts vigil proxy on any free port, and returns its first line.

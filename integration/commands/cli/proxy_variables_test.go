@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testkit/pki"
 )
 
 func TestProxyTakesVariablesAsPeopleSaveThem(t *testing.T) {

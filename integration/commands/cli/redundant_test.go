@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv/natsclient"
 )
 
 // startTwoServers starts a cluster of two nats-servers, and returns them with the value for --server.

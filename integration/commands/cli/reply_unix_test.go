@@ -10,8 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // sendRequests sends requests and waits until the broker has delivered them. answer waits for the

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // resident returns the resident memory of the broker, in bytes.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // reloadService runs the ExecReload lines of the packaged service as systemd does: in order, until one fails.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // BenchmarkSteadyState compares the CPU time of the broker's process with that of nats-server, for many streams at their

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv/natsserver"
 )
 
 // The list of the streams exceeds max_payload. vigil pub also makes the requests of Publisher.Store.

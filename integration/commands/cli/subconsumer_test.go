@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func createConsumer(t *testing.T, js jetstream.JetStream, config jetstream.ConsumerConfig) jetstream.Consumer {

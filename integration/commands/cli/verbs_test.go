@@ -27,11 +27,11 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
-	"vigil/internal/programs/cli"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/cli"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testkit/pki"
 )
 
 // brokers runs a test with Vigil's broker and with nats-server.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // In CI, these environment variables make tests fail that would otherwise be skipped.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // program is the text of a program that imports Vigil. PATH is replaced by the module path.
@@ -133,7 +133,7 @@ func TestPublished(t *testing.T) {
 
 	// All packages can be built, and the tests of names and pages accept the new module path.
 	published.run(t, "go", "vet", "-tags=slow", "./...")
-	published.run(t, "go", "test", "-tags=slow", "./docs", "./internal/layers", "./internal/testsupport/testenv/compat", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Baseline|Renaming|Program")
+	published.run(t, "go", "test", "-tags=slow", "./docs", "./internal/layers", "./internal/testenv/compat", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Baseline|Renaming|Program")
 }
 
 // guardedProgram is the text of a program that imports the small module. PATH is replaced by the module path.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The packages, which one command builds, can be installed and work.

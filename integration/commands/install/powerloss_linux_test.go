@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The Node example survives a power loss of its server with the packaged proxy, and Prometheus fires only BrokerVanished.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // startTLSServer starts a nats-server at n1:4222, n2:4222 and n3:4222. It writes ca.pem, cert.pem and key.pem to /root.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) {

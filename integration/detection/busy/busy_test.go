@@ -15,8 +15,8 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // leafLog receives the log of a broker that is a leaf node.

@@ -24,9 +24,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

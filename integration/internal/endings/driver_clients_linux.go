@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

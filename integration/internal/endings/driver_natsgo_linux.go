@@ -7,8 +7,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // natsGo drives plain nats.go. The drivers of the guard and the proxy extend it.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/programs/proxy"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/proxy"
+	"vigil/internal/testenv"
 )
 
 // proxied drives plain nats.go through a proxy, which stops after the program.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var drivers = map[string]func(*run) client{"clients": connectClients, "guard": connectGuard, "proxy": connectProxy}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const (

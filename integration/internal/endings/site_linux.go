@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // network creates and deletes hosts concurrently. fault.NewSite would do that for one host at a time.

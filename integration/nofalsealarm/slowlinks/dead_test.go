@@ -17,7 +17,7 @@ import (
 
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // newNarrowScene returns a scene with sockets and a narrow link, for a test of its own.

@@ -20,10 +20,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/memnet"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
 	"vigil/internal/failover"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // writeDeadline is long, because nats-server counts the time for all queued data, not the time without progress.

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/rawconn"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // conn is a connection that speaks the NATS protocol itself. Only one goroutine may read.

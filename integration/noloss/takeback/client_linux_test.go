@@ -21,9 +21,9 @@ import (
 	"vigil/guard"
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/programs/proxy"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/proxy"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 )
 

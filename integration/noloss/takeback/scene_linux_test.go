@@ -16,8 +16,8 @@ import (
 
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // scene has a client that publishes numbers, and two servers. They are no cluster, so that no route can lose or delay a message.

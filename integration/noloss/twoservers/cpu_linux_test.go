@@ -18,7 +18,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/merge"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

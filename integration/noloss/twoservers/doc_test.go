@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	processes "vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // roles has the programs that tests start as other processes, by name.

@@ -19,7 +19,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // startClusterWithService starts servers with the user "app", which may do everything, and the user "service".

@@ -21,8 +21,8 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 )
 
 // guarded is a program with nats.go and guard.Subscribe. Its handler records numbers, and answers requests.

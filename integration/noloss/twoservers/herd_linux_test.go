@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/auth"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 	"vigil/subscriber"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

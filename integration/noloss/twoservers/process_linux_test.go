@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	processes "vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func init() {

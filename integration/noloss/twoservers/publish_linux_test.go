@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/guard"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 

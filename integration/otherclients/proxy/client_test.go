@@ -13,7 +13,7 @@ import (
 
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // flow is a series of numbered messages. The names are those of the program's lines.

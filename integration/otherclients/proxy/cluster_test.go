@@ -10,8 +10,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsclient"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsclient"
 )
 
 // The only login that the servers accept.

@@ -30,11 +30,11 @@ import (
 	"os"
 	"testing"
 
-	"vigil/integration/internal/commands"
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
 )
 
 func TestMain(m *testing.M) {

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const (

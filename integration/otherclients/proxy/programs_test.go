@@ -12,10 +12,10 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/integration/internal/commands"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
 )
 
 // programDir has the client programs that the tests have built.

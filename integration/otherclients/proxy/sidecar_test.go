@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"vigil/integration/internal/commands"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
 )
 
 // lineWriter calls handle with each complete line.

@@ -15,9 +15,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/cluster"
-	"vigil/internal/programs/proxy"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/proxy"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"
 )
 

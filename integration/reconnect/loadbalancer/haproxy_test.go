@@ -13,7 +13,7 @@ import (
 
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) { cluster.Main(m, len(scenarios)) }

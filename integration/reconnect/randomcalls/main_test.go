@@ -17,7 +17,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var (

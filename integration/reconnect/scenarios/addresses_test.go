@@ -17,7 +17,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

@@ -6,8 +6,8 @@ import (
 	"context"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

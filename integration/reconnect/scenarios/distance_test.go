@@ -11,7 +11,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

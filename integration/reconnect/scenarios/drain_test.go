@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -16,9 +16,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testkit/memnet"
 )
 
 // lastAddress is the number of the last loopback address that was returned.

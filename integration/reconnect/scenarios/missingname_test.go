@@ -17,8 +17,8 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/programs/proxy"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/proxy"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

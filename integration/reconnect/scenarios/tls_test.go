@@ -21,10 +21,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/connection"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
-	"vigil/internal/testsupport/testenv/pki"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/pki"
 	"vigil/subscriber"
 )
 

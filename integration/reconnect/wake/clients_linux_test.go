@@ -12,7 +12,7 @@ import (
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var withoutKeepAlive = &net.Dialer{KeepAlive: -1}

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/integration/internal/commands"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
+	"vigil/internal/testkit/pki"
 )
 
 var (

@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestNATSGoReceivesAgain(t *testing.T) { testReceivesAgain(t, (*site).startNATSGo) }

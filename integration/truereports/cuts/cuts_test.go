@@ -17,8 +17,8 @@ import (
 
 	"vigil/broker"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -15,7 +15,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // client records the messages and events of one subscriber.

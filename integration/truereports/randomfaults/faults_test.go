@@ -13,7 +13,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // apply returns when the fault is over, and the routes work again.

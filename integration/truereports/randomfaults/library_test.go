@@ -12,7 +12,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

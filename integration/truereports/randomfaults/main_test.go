@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/cluster"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var (

@@ -17,8 +17,8 @@ import (
 
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/pki"
 )
 
 // recoveryTimeout is the time that a client gets to end a subscription, or to recover from the faults. It allows for

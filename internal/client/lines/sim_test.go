@@ -25,7 +25,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata, and keep their explanations")

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestStallDoesNotUseUpTheTimeOfADial(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestKeyOf(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // host has a Set on two lines that answer at once.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"vigil/internal/moment"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // service has members that each handle one request at a time, even if its caller no longer waits.

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 )
 
 const wait = 250 * time.Millisecond

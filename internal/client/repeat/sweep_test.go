@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"vigil/internal/moment"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var seeds = flag.Uint64("seeds", 60, "the number of settings in each sweep")

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func TestOverlappingAttempts(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"testing/iotest"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // hostOf returns a host whose connections are the addresses that try accepts.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/internal/client/liveness"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 

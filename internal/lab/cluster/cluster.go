@@ -19,10 +19,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/cable"
-	"vigil/internal/testsupport/testenv/natsclient"
-	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/cable"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testkit/pki"
 )
 
 const (

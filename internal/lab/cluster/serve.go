@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv/natsserver"
 )
 
 // serveCommand is the first argument of a server's process.

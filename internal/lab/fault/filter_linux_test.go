@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The hosts of a switch share a filter. A host that mends its cut must find its rules, even while

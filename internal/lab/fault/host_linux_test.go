@@ -6,7 +6,7 @@ import (
 	"io"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestDropPort(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // After many complete uses of a site, this process has as many descriptors, children and namespaces

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // roleEnv makes the test binary run as another program: see roles.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/internal/errno"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // backend is a TCP server that passes its connections to the test.

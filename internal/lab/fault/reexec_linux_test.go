@@ -14,7 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 
 	"golang.org/x/sys/unix"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // eachMode runs f on a site of each mode that this machine supports.

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 
 	"golang.org/x/sys/unix"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // The byte and frame counts are exact, with and without impairments, and no other packets pass on

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // requireEnv makes the test fail instead of skipping it if Node is missing.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 var (

@@ -15,8 +15,8 @@ import (
 	"vigil/broker"
 	"vigil/broker/conf"
 	"vigil/broker/jetstream"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 type serverKind struct {

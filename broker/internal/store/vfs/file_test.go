@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // onEachFS runs a test in memory and in a directory. The file system has the empty directory "d".

@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func byTime(a, b Time) int { return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Seq, b.Seq)) }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // The prompts of vigil test-broker --by_hand. Each is a whole line, because the control can cause the next

@@ -11,10 +11,10 @@ import (
 	"testing/synctest"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/embedded"
-	"vigil/internal/testsupport/testbroker/faultproxy"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/embedded"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // startInMemory starts a test broker without a socket. Its nth start fails with startErrors[n].

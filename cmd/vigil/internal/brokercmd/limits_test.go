@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestLimitFlags(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 // slowWriter takes a second for each write.

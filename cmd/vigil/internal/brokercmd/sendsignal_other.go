@@ -2,7 +2,7 @@
 
 package brokercmd
 
-import "vigil/internal/programs/cli"
+import "vigil/internal/cli"
 
 // sendSignal returns an error: this system does not have the broker's signals.
 func sendSignal(string) error { return cli.Usagef("--signal is not supported on this system") }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // namedSignals are the signals of --signal, with nats-server's names.

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/memnet"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 )
 
 // There are more clients than the broker has warnings for, so it also counts the rest.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // ClusterFlags are the flags that begin with --to. They name a second server, the cluster to which vigil move takes streams.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // Only an unusable $HOME is ignored, and only if the user has named a server and no context.

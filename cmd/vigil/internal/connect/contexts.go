@@ -17,7 +17,7 @@ import (
 
 	"vigil/auth"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // ContextCommand returns the command vigil context. A context is a file with a server's URL and a

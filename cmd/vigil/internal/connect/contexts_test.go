@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // runInProcess runs a command line in this process and returns its standard output.

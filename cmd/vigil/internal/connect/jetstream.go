@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/internal/cli"
 	"vigil/internal/jsapi"
-	"vigil/internal/programs/cli"
 )
 
 // RegisterDomain adds --js-domain, for commands that call JetStreamConnector.

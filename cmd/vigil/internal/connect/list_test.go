@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/programs/cli"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/cli"
+	"vigil/internal/testenv"
 )
 
 func TestRepeatedServers(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/heartbeat"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // RegisterWithoutLogin adds the flags for a command that does not log in, in place of Register.

@@ -18,9 +18,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testsupport/testbroker/embedded"
-	"vigil/internal/testsupport/testbroker/faultproxy"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
+	"vigil/internal/testkit/embedded"
+	"vigil/internal/testkit/faultproxy"
 )
 
 var update = flag.Bool("update", false, "write openapi.json")

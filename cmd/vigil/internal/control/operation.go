@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // operation is one operation of the API.

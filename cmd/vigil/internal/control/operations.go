@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // The responses. The fields are explained in package faultproxy, for example at Reconnect.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 // request is a parsed request. It has a field for each key that the body or query of any operation may

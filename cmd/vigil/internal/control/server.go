@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testkit/faultproxy"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"vigil/internal/cli"
+	"vigil/internal/doctor"
 	"vigil/internal/overdue"
-	"vigil/internal/programs/cli"
-	"vigil/internal/programs/doctor"
 	"vigil/publisher"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
-	"vigil/internal/programs/doctor"
+	"vigil/internal/cli"
+	"vigil/internal/doctor"
 	"vigil/internal/subject"
 	"vigil/internal/wait"
 )

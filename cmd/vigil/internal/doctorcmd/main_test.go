@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 func TestDoctorTracesWeights(t *testing.T) {

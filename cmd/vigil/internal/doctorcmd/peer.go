@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"vigil/internal/programs/cli"
-	"vigil/internal/programs/doctor"
+	"vigil/internal/cli"
+	"vigil/internal/doctor"
 	"vigil/subscriber"
 )
 

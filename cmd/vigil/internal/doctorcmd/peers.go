@@ -8,7 +8,7 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/client"
-	"vigil/internal/programs/doctor"
+	"vigil/internal/doctor"
 	"vigil/internal/subject"
 	"vigil/subscriber"
 )

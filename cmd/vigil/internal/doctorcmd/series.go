@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/programs/doctor"
+	"vigil/internal/doctor"
 )
 
 // maxTimeouts limits a series, so that overloaded servers cannot delay the report without end.

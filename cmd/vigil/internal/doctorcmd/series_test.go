@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/programs/doctor"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/doctor"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wait"
 )
 

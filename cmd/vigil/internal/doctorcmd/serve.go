@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
-	"vigil/internal/programs/doctor"
-	"vigil/internal/programs/doctor/status"
+	"vigil/internal/cli"
+	"vigil/internal/doctor"
+	"vigil/internal/doctor/status"
 )
 
 // defaultPageAddress is the address of the web page of "vigil doctor --serve" if the user names none.

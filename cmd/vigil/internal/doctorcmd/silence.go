@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"vigil/internal/doctor"
 	"vigil/internal/overdue"
-	"vigil/internal/programs/doctor"
 	"vigil/internal/wait"
 )
 

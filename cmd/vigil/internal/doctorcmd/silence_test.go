@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/programs/doctor"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/doctor"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wait"
 	"vigil/publisher"
 )

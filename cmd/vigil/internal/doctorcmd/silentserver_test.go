@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/cli"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 

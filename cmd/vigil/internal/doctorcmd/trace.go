@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"vigil/internal/client"
-	"vigil/internal/programs/doctor"
+	"vigil/internal/doctor"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

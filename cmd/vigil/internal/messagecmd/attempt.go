@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"vigil/internal/cli"
 	"vigil/internal/client/clienterr"
-	"vigil/internal/programs/cli"
 	"vigil/subscriber"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 	"vigil/subscriber"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 	"vigil/internal/units"
 	"vigil/publisher"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // maxInput is the maximum length of a message from standard input, in bytes. No broker can be

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 )
 
 // rootCommand returns the program with only the commands of this package.

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv/virtualtime"
 )
 
 func inUTF16(order binary.AppendByteOrder, text string) string {

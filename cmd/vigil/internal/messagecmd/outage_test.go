@@ -16,9 +16,9 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/programs/cli"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/cli"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

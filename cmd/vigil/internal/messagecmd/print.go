@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 	"vigil/subscriber"
 )
 

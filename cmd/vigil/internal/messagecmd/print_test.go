@@ -11,7 +11,7 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 

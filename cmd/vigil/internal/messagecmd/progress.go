@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // progress shows on a terminal how many messages were sent. The methods of a nil *progress do

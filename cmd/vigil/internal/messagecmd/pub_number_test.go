@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 

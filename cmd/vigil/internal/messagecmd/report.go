@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // report counts messages by subject, for vigil sub --report-subjects.

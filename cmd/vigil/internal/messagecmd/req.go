@@ -15,8 +15,8 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/cli"
 	"vigil/internal/overdue"
-	"vigil/internal/programs/cli"
 	"vigil/publisher"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/testsupport/testenv"
-	"vigil/internal/testsupport/testenv/virtualtime"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

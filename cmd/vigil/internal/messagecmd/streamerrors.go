@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"vigil/internal/cli"
 	"vigil/internal/jsapi"
-	"vigil/internal/programs/cli"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/programs/cli"
-	"vigil/internal/programs/move"
+	"vigil/internal/cli"
+	"vigil/internal/move"
 	"vigil/publisher"
 )
 

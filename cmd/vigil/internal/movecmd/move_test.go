@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 // A wrong command line is refused before the command connects.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/programs/proxy"
+	"vigil/internal/proxy"
 )
 
 // runCheck prints a line for each server. One that works is enough, as it is for the proxy.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 )
 
 func TestListenAddress(t *testing.T) {

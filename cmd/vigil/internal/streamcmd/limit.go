@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/programs/cli"
+	"vigil/internal/cli"
 	"vigil/internal/units"
 )
 

@@ -9,8 +9,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"vigil/internal/cli"
 	"vigil/internal/jsapi"
-	"vigil/internal/programs/cli"
 )
 
 // printer prints results as text, or as lines of JSON.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/internal/cli"
 	"vigil/internal/jsapi"
-	"vigil/internal/programs/cli"
 	"vigil/internal/units"
 	"vigil/publisher"
 )

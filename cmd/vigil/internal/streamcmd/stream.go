@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/cli"
 	"vigil/internal/jsapi"
-	"vigil/internal/programs/cli"
 	"vigil/publisher"
 )
 

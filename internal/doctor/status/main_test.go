@@ -1,0 +1,10 @@
+package status_test
+
+import (
+	"os"
+	"testing"
+
+	"vigil/internal/testenv"
+)
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }

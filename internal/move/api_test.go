@@ -1,0 +1,64 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"vigil/broker/brokertest"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/virtualtime"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+func TestCallWaitsForSlowServers(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		size     int           // of the answer
+		delay    time.Duration // of each answer
+		ignored  int64         // the first requests get no answer
+		requests int64
+		timesOut bool
+	}{
+		{name: "the answer takes 25 s on the link", size: 250_000, requests: 1},
+		{name: "each answer is late", delay: 7 * time.Second, requests: 2},
+		{name: "a request is dropped", ignored: 1, requests: 2},
+		{name: "no answer", ignored: 100, requests: 4, timesOut: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				server, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
+				testenv.Must(t, err)
+				defer server.Close()
+				var requests atomic.Int64
+				_, err = server.SubscribeFunc("INFO", func(m *subscriber.Msg) {
+					if requests.Add(1) > c.ignored {
+						time.AfterFunc(c.delay, func() { _ = m.Respond(t.Context(), []byte("{}"+strings.Repeat(" ", c.size))) })
+					}
+				})
+				testenv.Must(t, err)
+				testenv.Must(t, server.Flush(t.Context()))
+				conn, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{Name: "move", Dial: b.Dial})
+				testenv.Must(t, err)
+				defer conn.Close()
+				b.Client("move").SlowReader(t, 10_000)
+
+				start := time.Now()
+				err = api{conn: conn, timeout: 20 * time.Second}.call(t.Context(), "INFO", nil, nil)
+				if !c.timesOut {
+					testenv.Must(t, err)
+				} else if took := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || took.Round(time.Second) != 20*time.Second {
+					t.Errorf("got %v after %v, want a timeout after 20 s", err, took)
+				}
+				if n := requests.Load(); n != c.requests {
+					t.Errorf("%d requests, want %d", n, c.requests)
+				}
+			})
+		})
+	}
+}

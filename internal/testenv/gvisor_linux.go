@@ -1,0 +1,16 @@
+package testenv
+
+import (
+	"log"
+
+	"vigil/internal/testenv/gvisor"
+)
+
+func init() {
+	if !IsLikeGVisor() {
+		return
+	}
+	if err := gvisor.Imitate(); err != nil {
+		log.Fatal(err)
+	}
+}
