@@ -26,11 +26,6 @@ type Tally struct {
 	Bytes    int64 // all bytes on the network, not only the payloads
 }
 
-// MessageCount is the same type as [Tally].
-//
-// Deprecated: Use [Tally].
-type MessageCount = Tally
-
 // Plus returns the sum of two tallies.
 func (t Tally) Plus(o Tally) Tally { return Tally{t.Messages + o.Messages, t.Bytes + o.Bytes} }
 

@@ -48,26 +48,3 @@ func BenchmarkStepBurst(b *testing.B) {
 		}
 	}
 }
-
-// BenchmarkMethods measures one probe and its answer for each Method, including what the Detector
-// computes from the answer.
-func BenchmarkMethods(b *testing.B) {
-	for _, m := range []struct {
-		name string
-		Method
-	}{
-		{"Config", Config{}}, {"Objective", Objective{Within: 2 * time.Second}},
-		{"ObjectiveDatagrams", Objective{Within: 2 * time.Second, Datagrams: true}}, {"Chen", Chen{}}, {"Phi", Phi{}},
-	} {
-		b.Run(m.name, func(b *testing.B) {
-			b.ReportAllocs()
-			d := m.Detector(epoch)
-			for b.Loop() {
-				now := d.Next()
-				if d.Step(now) == Probe {
-					d.Answered(now, now.Add(time.Millisecond))
-				}
-			}
-		})
-	}
-}

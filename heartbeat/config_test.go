@@ -3,6 +3,7 @@ package heartbeat
 import (
 	"errors"
 	"math"
+	"strings"
 	"testing"
 	"testing/quick"
 	"time"
@@ -18,7 +19,6 @@ func TestPresets(t *testing.T) {
 	}{
 		{"Within(2s)", Within(2 * time.Second), Config{900 * ms, 300 * ms, 3, 75 * ms}, 1800 * time.Millisecond},
 		{"Default", Default(), Within(2 * time.Second), 1800 * time.Millisecond},
-		{"Lesson", Lesson(), Relaxed(), 19 * time.Second},
 		{"Relaxed", Relaxed(), Config{10 * time.Second, 3 * time.Second, 3, 0}, 19 * time.Second},
 		{"zero", Config{}.WithDefaults(), Default(), 1800 * time.Millisecond},
 		{"Within(1s)", Within(time.Second), Config{450 * ms, 150 * ms, 3, 50 * ms}, 900 * ms},
@@ -133,5 +133,21 @@ func TestString(t *testing.T) {
 		if got != want {
 			t.Errorf("String is %q, want %q", got, want)
 		}
+	}
+}
+
+// wantConfigError checks that Validate returns a *ConfigError that begins with want, or nil if want
+// is empty.
+func wantConfigError(t *testing.T, m Method, want string) {
+	t.Helper()
+	err := m.Validate()
+	if want == "" {
+		if err != nil {
+			t.Errorf("%+v: %v", m, err)
+		}
+		return
+	}
+	if _, ok := errors.AsType[*ConfigError](err); !ok || !strings.HasPrefix(err.Error(), "heartbeat: config: "+want) {
+		t.Errorf("%+v: error %v, want a *ConfigError with %q", m, err, want)
 	}
 }

@@ -16,7 +16,7 @@ func exponentialTail(loss float64, mean time.Duration) tail {
 const days30 = 30 * 24 * time.Hour
 
 // The chosen Config meets the objective, according to the formula in Configure. It sends more
-// probes on a worse network. If only the mean and deviation are known, it sends at least as many.
+// probes on a worse network.
 func TestConfigureDatagrams(t *testing.T) {
 	cost := 0.0
 	for _, loss := range []float64{0, 0.01, 0.05, 0.10, 0.20} {
@@ -41,11 +41,6 @@ func TestConfigureDatagrams(t *testing.T) {
 		}
 		cost = c.cost(tail)
 		t.Logf("loss %v: %+v, %.2f probes/s, once in %.0f days", loss, c, cost, p.Recurrence.Hours()/24)
-
-		safe, promise := o.Configure(Cantelli(loss, 20*time.Millisecond, 20*time.Millisecond))
-		if promise.Broken || safe.cost(tail) < cost || o.recurrence(safe, tails{oneProbe: tail, wholeSilence: never}) < days30 {
-			t.Errorf("loss %v: without the distribution %+v, promise %+v", loss, safe, promise)
-		}
 	}
 }
 
@@ -93,18 +88,6 @@ func TestConfigureBroken(t *testing.T) {
 		}
 		if !o.Datagrams && (c.Probes != 3 || c.Burst == 0) {
 			t.Errorf("%+v: want three probes and a Burst for a stream", c)
-		}
-	}
-}
-
-func TestCantelli(t *testing.T) {
-	tail := Cantelli(0.1, 20*time.Millisecond, 10*time.Millisecond)
-	for d, want := range map[time.Duration]float64{
-		-time.Second: 1, 0: 1, 20 * time.Millisecond: 1,
-		30 * time.Millisecond: 0.1 + 0.9/2, 50 * time.Millisecond: 0.1 + 0.9/10,
-	} {
-		if got := tail(d); math.Abs(got-want) > 1e-12 {
-			t.Errorf("Late(%v) is %v, want %v", d, got, want)
 		}
 	}
 }

@@ -313,3 +313,14 @@ func TestDeliveredKeepsProbeOfHint(t *testing.T) {
 		t.Errorf("got %v, want a probe", action)
 	}
 }
+
+// untilDead calls Step for a silent peer, and returns the Evidence at the end.
+func untilDead(d Detector) Evidence {
+	for {
+		now := d.Next()
+		action := d.Step(now)
+		if action == Dead {
+			return d.Evidence(now)
+		}
+	}
+}

@@ -107,7 +107,7 @@ func withLongHeartbeat(args []string) []string {
 	if !slices.Contains(args, "-s") || slices.Contains(args, "--within") || !slices.Contains(clients, args[0]) {
 		return args
 	}
-	return append(slices.Clip(args), "--within", "lesson")
+	return append(slices.Clip(args), "--within", "relaxed")
 }
 
 // wantStatus waits until the process exits and checks its status.
@@ -524,7 +524,7 @@ func TestSecureVerbs(t *testing.T) {
 	} {
 		t.Run(tc.why, func(t *testing.T) {
 			t.Parallel()
-			c := start(t, tc.env, "", append(slices.Clip(tc.args), "--within", "lesson")...)
+			c := start(t, tc.env, "", append(slices.Clip(tc.args), "--within", "relaxed")...)
 			c.wantStatus(t, tc.status)
 			if !strings.Contains(c.stderr.String(), tc.want) {
 				t.Errorf("%s\nwant %s", c.stderr, tc.want)

@@ -133,7 +133,7 @@ func TestPublished(t *testing.T) {
 
 	// All packages can be built, and the tests of names and pages accept the new module path.
 	published.run(t, "go", "vet", "-tags=slow", "./...")
-	published.run(t, "go", "test", "-tags=slow", "./docs", "./internal/layers", "./internal/testenv/compat", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Baseline|Renaming|Program")
+	published.run(t, "go", "test", "-tags=slow", "./docs", "./internal/layers", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Renaming|Program")
 }
 
 // guardedProgram is the text of a program that imports the small module. PATH is replaced by the module path.

@@ -1,8 +1,10 @@
-package heartbeat
+package research
 
 import (
 	"testing"
 	"time"
+
+	"vigil/heartbeat"
 )
 
 // The peer is dead Margin after the expected arrival of the next answer. That is an Interval and a
@@ -28,7 +30,7 @@ func TestChenFreshnessPoint(t *testing.T) {
 	if got := since(d.deadAt); got != 570*ms {
 		t.Errorf("deadline %v, want 570ms: no later than a mean round trip of 20 ms allows", got)
 	}
-	if want := (Promise{Bound: 170 * ms}); d.Promise() != want {
+	if want := (heartbeat.Promise{Bound: 170 * ms}); d.Promise() != want {
 		t.Errorf("Promise %+v, want %+v", d.Promise(), want)
 	}
 }
@@ -46,9 +48,9 @@ func TestChenLosses(t *testing.T) {
 			for probes := 0; probes < 20 && !dead; {
 				now := d.Next()
 				switch d.Step(now) {
-				case Dead:
+				case heartbeat.Dead:
 					dead = true
-				case Probe:
+				case heartbeat.Probe:
 					if probes++; probes <= 5 || probes > 5+lost {
 						d.Answered(now, now.Add(ms))
 					}
@@ -64,12 +66,12 @@ func TestChenLosses(t *testing.T) {
 // After a pause of this process, the peer has a round trip and Margin to answer the new probe.
 func TestChenAfterAPause(t *testing.T) {
 	const trip, margin = 250 * time.Millisecond, time.Second
-	for name, resume := range map[string]func(Detector, time.Time){
-		"Resumed":     Detector.Resumed,
-		"a late Step": func(d Detector, now time.Time) { d.Step(now) },
+	for name, resume := range map[string]func(heartbeat.Detector, time.Time){
+		"Resumed":     heartbeat.Detector.Resumed,
+		"a late Step": func(d heartbeat.Detector, now time.Time) { d.Step(now) },
 	} {
 		d := Chen{Margin: margin}.Detector(epoch)
-		now := attend(d, epoch, 1, after(trip))
+		now := answerProbes(d, 1, trip)
 		resume(d, now.Add(time.Minute))
 		got := untilDead(d).Silence - time.Minute
 		if got != trip+margin {
@@ -84,12 +86,12 @@ func TestChenWithASilentPeer(t *testing.T) {
 	for _, tt := range []struct {
 		why       string
 		now, next time.Duration
-		action    Action
-		state     State
+		action    heartbeat.Action
+		state     heartbeat.State
 	}{
-		{"the first probe is 10 ms late", 110 * ms, 160 * ms, Probe, StateAlive},
-		{"half of Margin has passed, and the second probe keeps its time", 160 * ms, 200 * ms, None, StateSuspect},
-		{"a Step 20 ms late reaches the deadline", 220 * ms, 220 * ms, Dead, StateDead},
+		{"the first probe is 10 ms late", 110 * ms, 160 * ms, heartbeat.Probe, heartbeat.StateAlive},
+		{"half of Margin has passed, and the second probe keeps its time", 160 * ms, 200 * ms, heartbeat.None, heartbeat.StateSuspect},
+		{"a Step 20 ms late reaches the deadline", 220 * ms, 220 * ms, heartbeat.Dead, heartbeat.StateDead},
 	} {
 		action := d.Step(epoch.Add(tt.now))
 		if action != tt.action || d.State() != tt.state || since(d.Next()) != tt.next {

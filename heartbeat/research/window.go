@@ -1,4 +1,4 @@
-package heartbeat
+package research
 
 //vigil:pure
 

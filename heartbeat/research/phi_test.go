@@ -1,28 +1,10 @@
-package heartbeat
+package research
 
 import (
-	"errors"
 	"math"
-	"strings"
 	"testing"
 	"time"
 )
-
-// wantConfigError checks that Validate returns a *ConfigError that begins with want, or nil if want
-// is empty.
-func wantConfigError(t *testing.T, m Method, want string) {
-	t.Helper()
-	err := m.Validate()
-	if want == "" {
-		if err != nil {
-			t.Errorf("%+v: %v", m, err)
-		}
-		return
-	}
-	if _, ok := errors.AsType[*ConfigError](err); !ok || !strings.HasPrefix(err.Error(), "heartbeat: config: "+want) {
-		t.Errorf("%+v: error %v, want a *ConfigError with %q", m, err, want)
-	}
-}
 
 // The peer is dead when a normally distributed answer would be later with a probability of
 // 10^-Threshold. This is the definition of φ.
@@ -83,10 +65,10 @@ func TestPhiLearnsFromAnswersAlone(t *testing.T) {
 
 func TestPhiIgnoresTimeInSuspend(t *testing.T) {
 	d := Phi{}.Detector(epoch)
-	now := attend(d, epoch, 10, after(time.Millisecond))
+	now := answerProbes(d, 10, time.Millisecond)
 	want := d.Promise()
 	d.Resumed(now.Add(time.Minute))
-	attend(d, now, 1, after(time.Millisecond))
+	answerProbes(d, 1, time.Millisecond)
 	if got := d.Promise(); got != want {
 		t.Errorf("promises %+v, want %+v", got, want)
 	}

@@ -1,8 +1,20 @@
-package heartbeat
+package research
 
 //vigil:pure
 
-import "time"
+import (
+	"math"
+	"time"
+
+	"vigil/heartbeat"
+)
+
+const (
+	minInterval  = 3 * time.Millisecond             // as in a heartbeat.Config
+	maxDuration  = time.Duration(math.MaxInt64 / 2) // keeps sums of times from overflowing
+	maxRoundTrip = time.Hour                        // a longer one comes from a wrong clock
+	maxWindow    = 10_000                           // limits the memory of a detector
+)
 
 // steadyProber is the common part of the detectors chen and phi. It sends probes at a fixed rate,
 // whether or not bytes arrive, and declares the peer dead at a deadline. Each of the two computes
@@ -18,7 +30,7 @@ type steadyProber struct {
 	firstProbe, lastProbe time.Time // unanswered probes since the last byte or pause
 	probes, pauses        int
 	late                  time.Duration // the longest delay of a Step since the last byte
-	state                 State
+	state                 heartbeat.State
 }
 
 func newSteadyProber(interval time.Duration, now time.Time) steadyProber {
@@ -28,11 +40,11 @@ func newSteadyProber(interval time.Duration, now time.Time) steadyProber {
 // recordHeard records a byte that arrived at now. It returns false if the byte changes nothing: the
 // peer is dead, or now is not after lastHeard.
 func (p *steadyProber) recordHeard(now time.Time) bool {
-	if p.state == StateDead || !now.After(p.lastHeard) {
+	if p.state == heartbeat.StateDead || !now.After(p.lastHeard) {
 		return false
 	}
 	p.lastHeard = now
-	p.probes, p.pauses, p.late, p.state = 0, 0, 0, StateAlive
+	p.probes, p.pauses, p.late, p.state = 0, 0, 0, heartbeat.StateAlive
 	if latest := now.Add(p.interval); p.nextProbe.After(latest) { // the clock was set back
 		p.nextProbe = latest
 	}
@@ -54,13 +66,13 @@ func (p *steadyProber) suspectAt() time.Time { return p.deadAt.Add(-p.grace / 2)
 // Next returns when Step must be called.
 func (p *steadyProber) Next() time.Time {
 	next := p.deadAt
-	if p.state == StateDead {
+	if p.state == heartbeat.StateDead {
 		return next
 	}
 	if p.nextProbe.Before(next) {
 		next = p.nextProbe
 	}
-	if suspectAt := p.suspectAt(); p.state == StateAlive && suspectAt.Before(next) {
+	if suspectAt := p.suspectAt(); p.state == heartbeat.StateAlive && suspectAt.Before(next) {
 		next = suspectAt
 	}
 	return next
@@ -78,9 +90,9 @@ func (p *steadyProber) restart(now time.Time) {
 
 // step is the common part of Step for chen and phi. paused is true if this process was stopped. The
 // caller must then correct its own measurements.
-func (p *steadyProber) step(now time.Time) (action Action, paused bool) {
-	if p.state == StateDead {
-		return Dead, false
+func (p *steadyProber) step(now time.Time) (action heartbeat.Action, paused bool) {
+	if p.state == heartbeat.StateDead {
+		return heartbeat.Dead, false
 	}
 	late := now.Sub(p.Next())
 	paused = late > p.maxLateness()
@@ -89,14 +101,14 @@ func (p *steadyProber) step(now time.Time) (action Action, paused bool) {
 	}
 	p.late = max(p.late, late)
 	if !now.Before(p.deadAt) {
-		p.state = StateDead
-		return Dead, paused
+		p.state = heartbeat.StateDead
+		return heartbeat.Dead, paused
 	}
 	if !now.Before(p.suspectAt()) && p.probes > 0 {
-		p.state = StateSuspect
+		p.state = heartbeat.StateSuspect
 	}
 	if now.Before(p.nextProbe) {
-		return None, paused
+		return heartbeat.None, paused
 	}
 	p.nextProbe = p.nextProbe.Add(p.interval) // in the future, because maxLateness is less than interval
 	if p.probes == 0 {
@@ -104,22 +116,22 @@ func (p *steadyProber) step(now time.Time) (action Action, paused bool) {
 	}
 	p.lastProbe = now
 	p.probes++
-	return Probe, paused
+	return heartbeat.Probe, paused
 }
 
 // Hint makes the next probe due at now, unless one is already unanswered.
 func (p *steadyProber) Hint(now time.Time) {
-	if p.state != StateDead && p.probes == 0 && !now.Before(p.lastHeard) && now.Before(p.nextProbe) {
+	if p.state != heartbeat.StateDead && p.probes == 0 && !now.Before(p.lastHeard) && now.Before(p.nextProbe) {
 		p.nextProbe = now
 	}
 }
 
 // State returns whether the peer is alive, suspect or dead, as of the last call.
-func (p *steadyProber) State() State { return p.state }
+func (p *steadyProber) State() heartbeat.State { return p.state }
 
 // Evidence returns how long the peer has been silent at now, and how many probes are unanswered.
-func (p *steadyProber) Evidence(now time.Time) Evidence {
-	e := Evidence{LastHeard: p.lastHeard, Silence: max(0, now.Sub(p.lastHeard)), Probes: p.probes, Pauses: p.pauses, Late: p.late}
+func (p *steadyProber) Evidence(now time.Time) heartbeat.Evidence {
+	e := heartbeat.Evidence{LastHeard: p.lastHeard, Silence: max(0, now.Sub(p.lastHeard)), Probes: p.probes, Pauses: p.pauses, Late: p.late}
 	if p.probes > 0 {
 		e.FirstProbe, e.LastProbe = p.firstProbe, p.lastProbe
 	}

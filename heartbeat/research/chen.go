@@ -1,10 +1,12 @@
-package heartbeat
+package research
 
 //vigil:pure
 
 import (
 	"fmt"
 	"time"
+
+	"vigil/heartbeat"
 )
 
 // Chen is the detector NFD-E of Chen, Toueg and Aguilera (section 6.3 of their paper). It estimates
@@ -16,8 +18,6 @@ import (
 //
 // If a call of Step is late by more than half of Interval or half of Margin, whichever is less,
 // this program itself was stopped. Chen then ignores the silence and sends a new probe.
-//
-// Deprecated: write research.Chen, which is an alias of this type.
 type Chen struct {
 	// Interval is the time between two probes, η in the paper: at least 3 ms. 0 means 0.9 s.
 	Interval time.Duration
@@ -29,9 +29,6 @@ type Chen struct {
 	// Window is the number of answers in the mean round trip, up to 10,000. 0 means 32.
 	Window int
 }
-
-// maxWindow limits the memory of a detector.
-const maxWindow = 10_000
 
 // WithDefaults returns c with defaults in place of zero fields.
 func (c Chen) WithDefaults() Chen {
@@ -52,17 +49,17 @@ func (c Chen) Validate() error {
 	c = c.WithDefaults()
 	switch {
 	case c.Interval < minInterval || c.Interval > maxDuration/4:
-		return &ConfigError{"Interval", fmt.Sprintf("is %v, possible are %v to %v", c.Interval, minInterval, maxDuration/4)}
+		return &heartbeat.ConfigError{Field: "Interval", Reason: fmt.Sprintf("is %v, possible are %v to %v", c.Interval, minInterval, maxDuration/4)}
 	case c.Margin < minInterval || c.Margin > maxDuration/4:
-		return &ConfigError{"Margin", fmt.Sprintf("is %v, possible are %v to %v", c.Margin, minInterval, maxDuration/4)}
+		return &heartbeat.ConfigError{Field: "Margin", Reason: fmt.Sprintf("is %v, possible are %v to %v", c.Margin, minInterval, maxDuration/4)}
 	case c.Window < 1 || c.Window > maxWindow:
-		return &ConfigError{"Window", fmt.Sprintf("is %d, possible are 1 to %d", c.Window, maxWindow)}
+		return &heartbeat.ConfigError{Field: "Window", Reason: fmt.Sprintf("is %d, possible are 1 to %d", c.Window, maxWindow)}
 	}
 	return nil
 }
 
 // Bound returns Interval + Margin. Once round trips have been measured, their mean is added: see
-// [Detector.Promise].
+// [heartbeat.Detector.Promise].
 func (c Chen) Bound() time.Duration {
 	c = c.WithDefaults()
 	return c.Interval + c.Margin
@@ -70,7 +67,7 @@ func (c Chen) Bound() time.Duration {
 
 // Detector returns a Detector for one connection. The last byte from its peer arrived at now. It
 // panics if Validate returns an error.
-func (c Chen) Detector(now time.Time) Detector {
+func (c Chen) Detector(now time.Time) heartbeat.Detector {
 	if err := c.Validate(); err != nil {
 		panic(err)
 	}
@@ -86,7 +83,7 @@ type chen struct {
 }
 
 // Successor returns d itself, ready for another connection. It keeps the measured round trips.
-func (d *chen) Successor(now time.Time) Detector {
+func (d *chen) Successor(now time.Time) heartbeat.Detector {
 	d.steadyProber = newSteadyProber(d.cfg.Interval, now)
 	d.setDeadline(now.Add(d.cfg.Interval+d.cfg.Margin), d.cfg.Margin)
 	return d
@@ -101,14 +98,11 @@ func (d *chen) Heard(now time.Time) { d.recordExpected(now, now) }
 
 // Answered records an answer and its round trip.
 func (d *chen) Answered(sent, now time.Time) {
-	if trip := now.Sub(sent); trip >= 0 && trip <= maxRoundTrip && d.state != StateDead {
+	if trip := now.Sub(sent); trip >= 0 && trip <= maxRoundTrip && d.state != heartbeat.StateDead {
 		d.roundTrips.add(trip.Seconds())
 	}
 	d.recordExpected(sent.Add(d.meanRoundTrip()), now)
 }
-
-// maxRoundTrip is the longest round trip that counts. A longer one comes from a wrong clock.
-const maxRoundTrip = time.Hour
 
 // recordExpected records a byte that arrived at now, but should have arrived at expected. The next
 // deadline is computed from the later of these two times.
@@ -127,7 +121,7 @@ func (d *chen) recordExpected(expected, now time.Time) {
 
 // Resumed ignores the unanswered probes and makes a new one due at once.
 func (d *chen) Resumed(now time.Time) {
-	if d.state != StateDead && !now.Before(d.lastHeard) {
+	if d.state != heartbeat.StateDead && !now.Before(d.lastHeard) {
 		d.restart(now)
 		d.extendDeadline(now)
 	}
@@ -142,10 +136,10 @@ func (d *chen) extendDeadline(now time.Time) {
 }
 
 // Step returns the Action for now.
-func (d *chen) Step(now time.Time) Action {
-	if d.state != StateDead && now.Sub(d.lastHeard) > maxDuration { // lastHeard is from a clock that was not set yet: start again
+func (d *chen) Step(now time.Time) heartbeat.Action {
+	if d.state != heartbeat.StateDead && now.Sub(d.lastHeard) > maxDuration { // lastHeard is from a clock that was not set yet: start again
 		d.Successor(now)
-		return None
+		return heartbeat.None
 	}
 	action, paused := d.step(now)
 	if paused {
@@ -155,4 +149,6 @@ func (d *chen) Step(now time.Time) Action {
 }
 
 // Promise returns Bound plus the mean round trip.
-func (d *chen) Promise() Promise { return Promise{Bound: d.cfg.Bound() + d.meanRoundTrip()} }
+func (d *chen) Promise() heartbeat.Promise {
+	return heartbeat.Promise{Bound: d.cfg.Bound() + d.meanRoundTrip()}
+}

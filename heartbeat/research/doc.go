@@ -27,29 +27,3 @@
 // N. Hayashibara, X. Défago, R. Yared, T. Katayama, "The φ Accrual Failure Detector", SRDS 2004:
 // [Phi].
 package research
-
-//vigil:pure
-
-import (
-	"time"
-
-	"vigil/heartbeat"
-)
-
-// Chen is the detector NFD-E of Chen, Toueg and Aguilera (section 6.3 of their paper).
-// [heartbeat.Chen] describes its fields.
-type Chen = heartbeat.Chen
-
-// Phi is the φ accrual failure detector of Hayashibara, Défago, Yared and Katayama. [heartbeat.Phi]
-// describes its fields.
-type Phi = heartbeat.Phi
-
-// Cantelli returns an upper bound for the probability that an answer is late, for
-// heartbeat.Objective.Configure. It needs to know only three things about the network: the share of
-// probes that are never answered, from 0 to 1, and the mean and standard deviation of the round
-// trip. The bound holds for every distribution, so the resulting Config is a careful one.
-//
-// It is the one-sided inequality P(D > mean + x) ≤ V / (V + x²), where V is the variance.
-func Cantelli(loss float64, mean, deviation time.Duration) func(d time.Duration) float64 {
-	return heartbeat.Cantelli(loss, mean, deviation)
-}

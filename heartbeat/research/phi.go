@@ -1,4 +1,4 @@
-package heartbeat
+package research
 
 //vigil:pure
 
@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"vigil/heartbeat"
 )
 
 // Phi is the φ accrual failure detector of Hayashibara, Défago, Yared and Katayama, with the
@@ -20,8 +22,6 @@ import (
 // If a call of Step is late by more than half of Interval, or by more than half of the time that a
 // silence may last beyond Interval, this program itself was stopped. Phi then ignores the silence
 // and sends a new probe.
-//
-// Deprecated: write research.Phi, which is an alias of this type.
 type Phi struct {
 	// Threshold is φ. With 8, the peer is dead when its silence has a probability of 10^-8. From 0.1 to 100; 0 means 8.
 	Threshold float64
@@ -67,15 +67,15 @@ func (p Phi) Validate() error {
 	p = p.WithDefaults()
 	switch {
 	case !(p.Threshold >= 0.1 && p.Threshold <= 100):
-		return &ConfigError{"Threshold", fmt.Sprintf("is %v, possible are 0.1 to 100", p.Threshold)}
+		return &heartbeat.ConfigError{Field: "Threshold", Reason: fmt.Sprintf("is %v, possible are 0.1 to 100", p.Threshold)}
 	case p.Interval < minInterval || p.Interval > maxRoundTrip:
-		return &ConfigError{"Interval", fmt.Sprintf("is %v, possible are %v to %v", p.Interval, minInterval, maxRoundTrip)}
+		return &heartbeat.ConfigError{Field: "Interval", Reason: fmt.Sprintf("is %v, possible are %v to %v", p.Interval, minInterval, maxRoundTrip)}
 	case p.MinDeviation < time.Millisecond || p.MinDeviation > maxRoundTrip:
-		return &ConfigError{"MinDeviation", fmt.Sprintf("is %v, possible are %v to %v", p.MinDeviation, time.Millisecond, maxRoundTrip)}
+		return &heartbeat.ConfigError{Field: "MinDeviation", Reason: fmt.Sprintf("is %v, possible are %v to %v", p.MinDeviation, time.Millisecond, maxRoundTrip)}
 	case p.Pause > maxRoundTrip:
-		return &ConfigError{"Pause", fmt.Sprintf("is %v, the largest possible is %v", p.Pause, maxRoundTrip)}
+		return &heartbeat.ConfigError{Field: "Pause", Reason: fmt.Sprintf("is %v, the largest possible is %v", p.Pause, maxRoundTrip)}
 	case p.Window < 2 || p.Window > maxWindow:
-		return &ConfigError{"Window", fmt.Sprintf("is %d, possible are 2 to %d", p.Window, maxWindow)}
+		return &heartbeat.ConfigError{Field: "Window", Reason: fmt.Sprintf("is %d, possible are 2 to %d", p.Window, maxWindow)}
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (p Phi) allowedSilence(mean, deviation, quantile float64) time.Duration {
 
 // Detector returns a Detector for one connection. The last byte from its peer arrived at now. It
 // panics if Validate returns an error.
-func (p Phi) Detector(now time.Time) Detector {
+func (p Phi) Detector(now time.Time) heartbeat.Detector {
 	if err := p.Validate(); err != nil {
 		panic(err)
 	}
@@ -132,7 +132,7 @@ type phi struct {
 }
 
 // Successor returns d itself, ready for another connection. It keeps the measured times between answers.
-func (d *phi) Successor(now time.Time) Detector {
+func (d *phi) Successor(now time.Time) heartbeat.Detector {
 	d.steadyProber, d.lastAnswer = newSteadyProber(d.cfg.Interval, now), time.Time{}
 	d.updateDeadline()
 	return d
@@ -174,17 +174,17 @@ func (d *phi) Answered(sent, now time.Time) {
 
 // Resumed ignores the unanswered probes and makes a new one due at once.
 func (d *phi) Resumed(now time.Time) {
-	if d.state != StateDead && !now.Before(d.lastHeard) {
+	if d.state != heartbeat.StateDead && !now.Before(d.lastHeard) {
 		d.restart(now)
 		d.lastAnswer = time.Time{}
 	}
 }
 
 // Step returns the Action for now.
-func (d *phi) Step(now time.Time) Action {
-	if d.state != StateDead && now.Sub(d.lastHeard) > maxDuration { // lastHeard is from a clock that was not set yet: start again
+func (d *phi) Step(now time.Time) heartbeat.Action {
+	if d.state != heartbeat.StateDead && now.Sub(d.lastHeard) > maxDuration { // lastHeard is from a clock that was not set yet: start again
 		d.Successor(now)
-		return None
+		return heartbeat.None
 	}
 	action, paused := d.step(now)
 	if paused {
@@ -194,4 +194,4 @@ func (d *phi) Step(now time.Time) Action {
 }
 
 // Promise returns how long the peer may be silent at present.
-func (d *phi) Promise() Promise { return Promise{Bound: d.allowedSilence()} }
+func (d *phi) Promise() heartbeat.Promise { return heartbeat.Promise{Bound: d.allowedSilence()} }
