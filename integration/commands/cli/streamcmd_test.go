@@ -161,7 +161,7 @@ func TestStreamAddAcceptsBothSizes(t *testing.T) {
 		}
 		s.want(1, "add DECIMAL --subjects d --max-bytes 1MB", "max-bytes 1000000 instead of 1048576")
 		s.want(0, "add BINARY --subjects b --max-bytes 1MB")
-		s.want(0, "add BINARY --subjects b --max-bytes 1M", "max-bytes 1 MiB")
+		s.want(0, "add BINARY --subjects b --max-bytes 1M", "max-bytes 1.0 MiB")
 		s.want(1, "add BINARY --subjects b --max-bytes 1M --max-age 1h", "settings: max-age unlimited instead of 1h0m0s;")
 		s.want(1, "add BINARY --subjects b --max-bytes 1000000", "max-bytes 1048576 instead of 1000000")
 	})

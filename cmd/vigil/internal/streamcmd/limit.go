@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"vigil/internal/cli"
 	"vigil/internal/units"
 )
@@ -148,13 +150,7 @@ func formatAge(d time.Duration) (text string) {
 	return text
 }
 
-// formatSize returns a size with at most four digits, such as 1.5 GiB.
+// formatSize returns a size such as 1.5 GiB.
 func formatSize(bytes int64) string {
-	names := [...]string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
-	size, unit := float64(bytes), 0
-	for size >= 1024 {
-		size /= 1024
-		unit++
-	}
-	return fmt.Sprintf("%.4g %s", size, names[unit])
+	return humanize.IBytes(uint64(max(bytes, 0)))
 }
