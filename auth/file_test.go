@@ -26,19 +26,17 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 
 // saved are ways to save a text file. They do not change its meaning.
 var saved = map[string]func(text string) string{
-	"as it was made":        func(text string) string { return text },
-	"byte order mark":       func(text string) string { return "\ufeff" + text },
-	"UTF-16":                func(text string) string { return inUTF16(binary.LittleEndian, "\ufeff"+text) },
-	"UTF-16, big-endian":    func(text string) string { return inUTF16(binary.BigEndian, "\ufeff"+text) },
-	"UTF-16 without a mark": func(text string) string { return inUTF16(binary.LittleEndian, text) },
-	"big-endian without":    func(text string) string { return inUTF16(binary.BigEndian, text) },
-	"CRLF":                  func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") },
-	"CR":                    func(text string) string { return strings.ReplaceAll(text, "\n", "\r") },
-	"CRLF and a mark":       func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") },
-	"blank lines":           func(text string) string { return "\n\n" + strings.ReplaceAll(text, "\n", "\n\n") },
-	"trailing spaces":       func(text string) string { return strings.ReplaceAll(text, "\n", " \t\n") },
-	"indented":              func(text string) string { return "  " + strings.ReplaceAll(text, "\n", "\n  ") },
-	"no last line end":      func(text string) string { return strings.TrimSpace(text) },
+	"as it was made":     func(text string) string { return text },
+	"byte order mark":    func(text string) string { return "\ufeff" + text },
+	"UTF-16":             func(text string) string { return inUTF16(binary.LittleEndian, "\ufeff"+text) },
+	"UTF-16, big-endian": func(text string) string { return inUTF16(binary.BigEndian, "\ufeff"+text) },
+	"CRLF":               func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") },
+	"CR":                 func(text string) string { return strings.ReplaceAll(text, "\n", "\r") },
+	"CRLF and a mark":    func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") },
+	"blank lines":        func(text string) string { return "\n\n" + strings.ReplaceAll(text, "\n", "\n\n") },
+	"trailing spaces":    func(text string) string { return strings.ReplaceAll(text, "\n", " \t\n") },
+	"indented":           func(text string) string { return "  " + strings.ReplaceAll(text, "\n", "\n  ") },
+	"no last line end":   func(text string) string { return strings.TrimSpace(text) },
 }
 
 func TestReadFile(t *testing.T) {
@@ -208,12 +206,15 @@ func FuzzCredentials(f *testing.F) {
 		other + "\n------\na.b.c\n------\n------\n" + seed + "\n------",
 		"---\na.b.c\n---\n---\nSU\n---", "------\n" + seed + "\n------\n" + other + "\n------\n"} {
 		f.Add([]byte(text))
-		for _, name := range []string{"UTF-16", "big-endian without", "CRLF", "trailing spaces"} {
+		for _, name := range []string{"UTF-16", "UTF-16, big-endian", "CRLF", "trailing spaces"} {
 			f.Add([]byte(saved[name](text)))
 		}
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		text := decode(raw)
+		text, err := decode(raw)
+		if err != nil {
+			t.Fatal(err)
+		}
 		ourSeed, ourJWT := findSeed(text), findJWT(text)
 		_ = new(Identity).setJWT(ourJWT, ourSeed, nonce)
 		// The two disagree if the last block lacks its line break: only jwt finds that block, as this package does.

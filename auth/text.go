@@ -1,8 +1,6 @@
 package auth
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -11,15 +9,16 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // maxFile limits the size of a file, in bytes. A configuration file with 10,000 users has about 1 MB.
 const maxFile = 64 << 20
 
 // ReadFile reads a file with a token, a seed or certificates, for a [Method] of your own. It returns
-// text as UTF-8 without a byte order mark, even if an editor on Windows has saved the file as UTF-16.
+// text as UTF-8 without a byte order mark. UTF-16 is converted if it has that mark, as Windows writes it.
 // All other content is returned unchanged, including spaces and line ends at the end. A file of more than
 // 64 MiB is an error.
 func ReadFile(path string) ([]byte, error) {
@@ -37,14 +36,14 @@ func readFile(path string, tooLong error) ([]byte, error) {
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	defer clear(text) // it may be a secret
 	if err == nil && len(text) > maxFile {
 		err = fmt.Errorf("%s: more than %d bytes: %w", path, maxFile, tooLong)
 	}
 	if err != nil {
-		clear(text)
 		return nil, err
 	}
-	return decode(text), nil
+	return decode(text)
 }
 
 // errContent is returned if a path is really the content of a file. Its text does not contain that
@@ -103,44 +102,10 @@ func open(path string) (*os.File, error) {
 	return f, err
 }
 
-// decode returns text in UTF-8, without a byte order mark. The result is text itself, a part of it, or
-// a copy. After it has made a copy, decode clears text, which may be a secret.
-func decode(text []byte) []byte {
-	if rest, ok := bytes.CutPrefix(text, []byte("\xef\xbb\xbf")); ok {
-		return rest
-	}
-	order := utf16Order(text)
-	if order == nil {
-		return text
-	}
-	defer clear(text)
-	decoded := make([]byte, 0, len(text)/2*utf8.UTFMax) // large enough: growing would leave a copy of a secret in memory
-	for in := text; len(in) >= 2; in = in[2:] {
-		r := rune(order.Uint16(in))
-		if utf16.IsSurrogate(r) && len(in) >= 4 { // two surrogates are one character
-			if r = utf16.DecodeRune(r, rune(order.Uint16(in[2:]))); r != utf8.RuneError {
-				in = in[2:]
-			}
-		}
-		decoded = utf8.AppendRune(decoded, r)
-	}
-	return bytes.TrimPrefix(decoded, []byte("\ufeff"))
-}
-
-// utf16Order returns the byte order of UTF-16 text, or nil for other text. If there is no byte order
-// mark, it looks for zero bytes. That is enough, because all files that are read here begin with ASCII.
-func utf16Order(text []byte) binary.ByteOrder {
-	switch {
-	case bytes.HasPrefix(text, []byte("\xff\xfe")):
-		return binary.LittleEndian
-	case bytes.HasPrefix(text, []byte("\xfe\xff")):
-		return binary.BigEndian
-	case len(text) < 4:
-		return nil
-	case text[0] != 0 && text[1] == 0 && text[2] != 0 && text[3] == 0:
-		return binary.LittleEndian
-	case text[0] == 0 && text[1] != 0 && text[2] == 0 && text[3] != 0:
-		return binary.BigEndian
-	}
-	return nil
+// decode returns a copy of text without its byte order mark. After the mark of UTF-16, the copy is in UTF-8.
+func decode(text []byte) ([]byte, error) {
+	// Two bytes become at most three. transform.Bytes would grow its buffer, and leave a copy of a secret in memory.
+	decoded := make([]byte, (len(text)+1)/2*3)
+	n, _, err := unicode.BOMOverride(transform.Nop).Transform(decoded, text, true)
+	return decoded[:n], err
 }

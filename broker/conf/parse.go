@@ -83,7 +83,7 @@ func (s *sources) load(path string, including []string) (*table, error) {
 		return nil, err
 	}
 	if i := slices.Index(text, 0); i >= 0 {
-		return nil, fmt.Errorf("%s is not a text file", path)
+		return nil, fmt.Errorf("%s is not a text file, or is in UTF-16 without a byte order mark; save it as UTF-8", path)
 	}
 	p := &parser{sources: s, position: position{path, 1}, including: append(slices.Clone(including), path)}
 	p.rest = strings.ReplaceAll(string(text), "\r\n", "\n")

@@ -291,7 +291,7 @@ func TestWrongRequests(t *testing.T) {
 		{"POST", "/v1/crash", `[`, nil, 400, "", `want a JSON object such as {"client": "orders"}`},
 		{"POST", "/v1/crash", `client=orders`, nil, 400, "", `want a JSON object such as {"client": "orders"}`},
 		{"POST", "/v1/crash", `{"client": "a"} and b`, nil, 400, "", "after top-level value"},
-		{"POST", "/v1/crash", "\xff\xfe{\x00}\x00", nil, 400, "", "UTF-16: save it as UTF-8"},
+		{"POST", "/v1/crash", "\xff\xfe{\x00\"\x00x\x00\"\x00:\x001\x00}\x00", nil, 400, "x", `unknown key "x"`},
 		{"POST", "/v1/publish", `{"subject": "` + strings.Repeat("x", maxBody) + `"}`, nil, 400, "", "too large"},
 		{"POST", "/v1/publish", `{"subject": "a.*"}`, nil, 409, "subject", "wildcard"},
 		{"POST", "/v1/await/subscribers", `{"subject": "a b"}`, nil, 409, "subject", "contains a space"},

@@ -14,6 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"vigil/internal/testkit/faultproxy"
 )
 
@@ -174,17 +177,14 @@ func readQuery(query url.Values) (map[string]json.RawMessage, error) {
 
 // readBody returns the values in a body, by key. The body may be empty.
 func (op *operation) readBody(body io.Reader) (values map[string]json.RawMessage, err error) {
-	text, err := io.ReadAll(body)
+	text, err := io.ReadAll(transform.NewReader(body, unicode.BOMOverride(transform.Nop))) // editors on Windows add a byte order mark
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, fmt.Errorf("the body is too large: want %d MiB at most", maxBody>>20)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the body: %w", err)
 	}
-	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
-		return nil, errors.New("the body is in UTF-16: save it as UTF-8")
-	}
-	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff"))) // editors on Windows add a byte order mark
+	text = bytes.TrimSpace(text)
 	if len(text) == 0 {
 		return nil, nil
 	}

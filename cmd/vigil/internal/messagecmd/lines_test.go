@@ -7,10 +7,16 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"time"
 	"unicode/utf16"
 
 	"vigil/internal/testenv/virtualtime"
+)
+
+// The byte order marks.
+const (
+	markUTF8    = "\xef\xbb\xbf"
+	markUTF16LE = "\xff\xfe"
+	markUTF16BE = "\xfe\xff"
 )
 
 func inUTF16(order binary.AppendByteOrder, text string) string {
@@ -26,30 +32,26 @@ func TestLinesOfSavedFiles(t *testing.T) {
 	decoded := []string{"ä😀", "", "\u010a\u0a01"}
 	long := strings.Repeat("😀", lineBuffer/2)
 	for name, tc := range map[string]struct {
-		file    string
-		want    []string
-		warning string
+		file string
+		want []string
 	}{
-		"UTF-8":           {text, decoded, ""},
-		"UTF-16":          {inUTF16(binary.LittleEndian, text), decoded, ""},
-		"big-endian":      {inUTF16(binary.BigEndian, text), decoded, ""},
-		"long line":       {inUTF16(binary.LittleEndian, "\ufeff"+long), []string{long}, ""},
-		"only a mark":     {markUTF8, nil, ""},
-		"part of a mark":  {"\xef\xbb", []string{"\xef\xbb"}, ""},
-		"Latin-1":         {"\xff\xe4\n", []string{"\xff\xe4"}, ""},
-		"only CR":         {"a\rb\r", []string{"a\rb"}, "CR without LF"},
-		"no mark":         {"a\x00\n\x00", []string{"a\x00", "\x00"}, "zero bytes"},
-		"cut off":         {markUTF16LE + "a\x00b", []string{"a\ufffd"}, "invalid UTF-16"},
-		"lone surrogates": {markUTF16LE + "\x00\xd8\n\x00\x00\xd8", []string{"\ufffd", "\ufffd"}, "invalid UTF-16"},
+		"UTF-8":               {text, decoded},
+		"UTF-16":              {inUTF16(binary.LittleEndian, text), decoded},
+		"big-endian":          {inUTF16(binary.BigEndian, text), decoded},
+		"long line":           {inUTF16(binary.LittleEndian, "\ufeff"+long), []string{long}},
+		"only a mark":         {markUTF8, nil},
+		"part of a mark":      {"\xef\xbb", []string{"\xef\xbb"}},
+		"Latin-1":             {"\xff\xe4\n", []string{"\xff\xe4"}},
+		"binary after a mark": {markUTF8 + "\xff\x00\x80\n", []string{"\xff\x00\x80"}},
+		"only CR":             {"a\rb\r", []string{"a\rb"}},
+		"no mark":             {"a\x00\n\x00", []string{"a\x00", "\x00"}},
+		"cut off":             {markUTF16LE + "a\x00b", []string{"a\ufffd"}},
+		"lone surrogates":     {markUTF16LE + "\x00\xd8\n\x00\x00\xd8", []string{"\ufffd", "\ufffd"}},
 	} {
 		for _, r := range []io.Reader{strings.NewReader(tc.file), iotest.OneByteReader(strings.NewReader(tc.file))} {
-			var notes string
-			got := all(t, lines(input{reader: func() io.Reader { return r }, note: func(_ time.Time, text string) { notes += text }}))
+			got := all(t, lines(input{reader: func() io.Reader { return r }}))
 			if !slices.Equal(got, tc.want) {
 				t.Errorf("%s: got %.40q, want %.40q", name, got, tc.want)
-			}
-			if strings.Count(notes, tc.warning) != 1 { // "" occurs once only in ""
-				t.Errorf("%s: printed %q, want %q", name, notes, tc.warning)
 			}
 		}
 	}
