@@ -2,8 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,7 +16,6 @@ import (
 	"vigil/cmd/vigil-lab/internal/bench"
 	"vigil/cmd/vigil-lab/internal/bench/client"
 	"vigil/cmd/vigil-lab/internal/bench/herd"
-	"vigil/cmd/vigil-lab/internal/matrix"
 	"vigil/internal/cli"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -26,8 +23,7 @@ import (
 
 const benchHelp = `Compare Vigil's broker with nats-server: CPU time, rate, latency and memory. The two take
 turns, and each starts again for every round. A load generator checks every byte that they
-deliver. A relay, which only reads and writes, shows the lowest possible cost. redis-server
-is included if it is installed.
+deliver. A relay, which only reads and writes, shows the lowest possible cost.
 
 The scenarios named client-... measure client libraries instead: Vigil's and nats.go. Each
 runs in its own process, with Vigil's broker. In these results, "broker" is the name of the
@@ -54,24 +50,6 @@ are the medians of the rounds; null means "does not apply".
   noisy           whether the rounds differ by more than 30 %%
   error           why there is no result
 
-If one subscriber stops reading, these keys are about the other subscribers:
-
-  worst_second    the lowest rate in a second, as a share of their usual rate
-  calm_*          the same values for the time before
-  seconds         a list with the results for one second each
-
-With frozen subscribers, msgs_per_s is the rate of the healthy one:
-
-  rate_share      this rate, as a share of its rate without frozen subscribers
-  burst_msgs      number of messages: 60,000, or fewer if the burst reached its limit of 5 s,
-                  or of 1 GiB of the broker's memory
-
-If a server of a cluster fails, p50_us is the time until the client is connected to another
-server:
-
-  in_time         number of rounds in which this took at most 250 ms longer than the client's
-                  maximum detection time
-
 If the broker is killed while thousands of clients are connected, herd has these keys:
 
   clients, back   number of clients, and of those that reconnected
@@ -88,7 +66,6 @@ interrupted.`
 // benchFlags are the flags of vigil-lab bench.
 type benchFlags struct {
 	json, quick bool
-	svg         string // path of the file
 	profile     string // directory
 	compare     string // path of another vigil-lab
 	scenarios   []string
@@ -119,7 +96,6 @@ func (f *benchFlags) command() *cobra.Command {
 	}
 	registerJSON(cmd, &f.json)
 	cmd.Flags().BoolVar(&f.quick, "quick", false, "the most important scenarios with short rounds, in less than 50 s")
-	cmd.Flags().StringVar(&f.svg, "svg", "", "also draw the results as a bar chart into this file")
 	cmd.Flags().StringSliceVar(&f.scenarios, "scenario", nil, "measure only these, separated by commas")
 	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "rounds for each scenario and broker (default 5, with --quick 3)")
 	cmd.Flags().IntVar(&f.connections, "connections", 0, "maximum number of idle connections (default 15000, with --quick 2000)")
@@ -168,7 +144,7 @@ func (f *benchFlags) toBench(cmd *cobra.Command) (bench.Bench, error) {
 	if err != nil {
 		return bench.Bench{}, &cli.UsageError{Err: err}
 	}
-	candidates := contenders(f.quick)
+	candidates := contenders()
 	if slices.ContainsFunc(scenarios, bench.Scenario.IsHerd) {
 		candidates = append(candidates, herdContenders()...)
 	}
@@ -198,17 +174,6 @@ func (f *benchFlags) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if slices.Contains(f.scenarios, bench.FailoverScenario) { // needs network namespaces, to drop packets
-		return runIsolated(func() error { return f.measure(cmd.Context(), b) })
-	}
-	return f.measure(cmd.Context(), b)
-}
-
-// measure runs b in this process and writes the results.
-func (f *benchFlags) measure(ctx context.Context, b bench.Bench) error {
-	if err := checkFiles(f.svg); err != nil {
-		return err
-	}
 	if f.profile != "" {
 		if err := os.MkdirAll(f.profile, 0o755); err != nil {
 			return fmt.Errorf("profiles: %w", err)
@@ -221,12 +186,12 @@ func (f *benchFlags) measure(ctx context.Context, b bench.Bench) error {
 	}
 	var stop func()
 	b.OnStep, stop = showSteps(os.Stderr, cli.Terminal(os.Stderr))
-	results, err := b.Run(ctx)
+	results, err := b.Run(cmd.Context())
 	stop()
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.show(out, b, results), writeFile(f.svg, func(w io.Writer) error { return bench.WriteSVG(w, b, results, ratios(results)) }))
+	return f.show(out, b, results)
 }
 
 // show writes the results as JSON or as a table.
@@ -244,12 +209,11 @@ func (f *benchFlags) show(out io.Writer, b bench.Bench, results []bench.Result) 
 
 // contenders returns the brokers and clients for most scenarios. The scenarios with thousands of clients use
 // herdContenders, and those with streams use streamContenders.
-func contenders(quick bool) []bench.Contender {
+func contenders() []bench.Contender {
 	return []bench.Contender{
 		// Brokers.
 		{Name: lab.Vigil, Command: brokerProcess(lab.Vigil)},
 		{Name: lab.NATSServer, Command: brokerProcess(lab.NATSServer)},
-		redisContender(quick),
 		{Name: "relay", Kind: bench.Bytes, Command: func(bench.Options) fault.Command {
 			return fault.Command{Args: []string{bench.RelayCommand, anyPort}}
 		}},
@@ -259,10 +223,6 @@ func contenders(quick bool) []bench.Contender {
 		{Name: client.VigilResend, Kind: bench.Client, Roles: []string{bench.RolePublish}, Identifies: true, Command: clientProcess(client.VigilResend)},
 		{Name: client.NATSGo, Kind: bench.Client, Command: clientProcess(client.NATSGo)},
 		{Name: client.NATSGuarded, Kind: bench.Client, Command: clientProcess(client.NATSGuarded)},
-		// Clients of a cluster, whose server loses power.
-		{Name: "vigil", Kind: bench.Failover, FailOver: measureFailover("vigil")},
-		{Name: "vigil-1s", Kind: bench.Failover, FailOver: measureFailover("vigil-1s")},
-		{Name: "nats.go-1s", Kind: bench.Failover, FailOver: measureFailover("nats.go-1s")},
 	}
 }
 
@@ -293,19 +253,7 @@ func ratios(results []bench.Result) []bench.Ratio {
 		bench.Ratios(results, lab.Vigil, otherVigil),
 		bench.Ratios(results, lab.Vigil, client.NATSGo), bench.Ratios(results, client.VigilReuse, client.NATSGo),
 		bench.Ratios(results, client.NATSGuarded, client.NATSGo),
-		bench.Ratios(results, client.VigilResend, client.NATSGo), bench.Ratios(results, client.VigilResend, lab.Vigil),
-		bench.Ratios(results, "vigil-1s", "nats.go-1s"))
-}
-
-// measureFailover returns a function for Contender.FailOver. It simulates that a client's server in a cluster loses
-// power. took is the time until the client is connected to another server, and within is the limit for this time.
-func measureFailover(name string) func(context.Context) (took, within time.Duration, err error) {
-	return func(ctx context.Context) (took, within time.Duration, err error) {
-		if err := fault.IsolationError(); err != nil {
-			return 0, 0, fmt.Errorf("this scenario drops the packets of a server: %w", err)
-		}
-		return matrix.Failover(ctx, name)
-	}
+		bench.Ratios(results, client.VigilResend, client.NATSGo), bench.Ratios(results, client.VigilResend, lab.Vigil))
 }
 
 // herdContenders returns the contenders for the scenarios in which thousands of clients reconnect after their broker was
@@ -380,22 +328,6 @@ func clientProcess(name string) func(bench.Options) fault.Command {
 	}
 }
 
-// redisContender returns redis-server. Its field Missing has the reason if it is not measured.
-func redisContender(quick bool) bench.Contender {
-	c := bench.Contender{Name: "redis", Kind: bench.RESP}
-	path, err := bench.FindRedis()
-	switch {
-	case err != nil:
-		c.Missing = err.Error()
-	case quick:
-		c.Missing = "not in a quick run"
-	}
-	c.Command = func(bench.Options) fault.Command {
-		return fault.Command{Args: []string{bench.RedisCommand, path}}
-	}
-	return c
-}
-
 // anyPort is any free port.
 const anyPort = "127.0.0.1:0"
 
@@ -410,9 +342,6 @@ func brokerProcess(name string, flags ...string) func(bench.Options) fault.Comma
 		if o.WebSocket {
 			args = append(args, "--"+lab.WSFlag)
 		}
-		if o.PingInterval != 0 {
-			args = append(args, "--"+lab.PingIntervalFlag, o.PingInterval.String())
-		}
 		if o.CPUProfile != "" {
 			args = append(args, "--"+cpuProfileFlag, o.CPUProfile)
 		}
@@ -424,12 +353,5 @@ func brokerProcess(name string, flags ...string) func(bench.Options) fault.Comma
 func relayCommand() *cobra.Command {
 	return hiddenCommand(bench.RelayCommand+" ADDRESS", "Read and write the same bytes; prints its address", cobra.ExactArgs(1), func(cmd *cobra.Command, args []string) error {
 		return bench.ServeRelay(args[0], cmd.OutOrStdout())
-	})
-}
-
-// redisCommand runs redis-server, for the benchmark.
-func redisCommand() *cobra.Command {
-	return hiddenCommand(bench.RedisCommand+" PROGRAM", "Run redis-server; prints its address", cobra.ExactArgs(1), func(cmd *cobra.Command, args []string) error {
-		return bench.BecomeRedis(args[0], cmd.OutOrStdout())
 	})
 }

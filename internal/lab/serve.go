@@ -58,8 +58,6 @@ const (
 
 // The flags of [ServeCommand], see [ServeOptions].
 const (
-	PingIntervalFlag = "ping-interval"
-
 	TLSFlag      = "tls"
 	WSFlag       = "websocket"
 	LameDuckFlag = "lame-duck"
@@ -98,7 +96,6 @@ type ServeOptions struct {
 // Flags returns the flags of [ServeCommand]. Parsing them sets o.
 func (o *ServeOptions) Flags() *flag.FlagSet {
 	f := flag.NewFlagSet(ServeCommand, flag.ContinueOnError)
-	f.DurationVar(&o.PingInterval, PingIntervalFlag, 0, "ping clients that were silent for this long (default: as the broker does)")
 	f.BoolVar(&o.TLS, TLSFlag, false, "require TLS")
 	f.BoolVar(&o.WebSocket, WSFlag, false, "also listen for WebSocket clients, and print that URL")
 	f.BoolVar(&o.LameDuck, LameDuckFlag, false, "enter lame duck mode before the end")

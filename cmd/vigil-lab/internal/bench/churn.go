@@ -52,5 +52,5 @@ func connectOnce(ctx context.Context, t *target) error {
 		return err
 	}
 	defer c.Close()
-	return c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, "bench.churn.x", "", 1), 1)
+	return c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, "bench.churn.x", "", 1))
 }

@@ -143,8 +143,8 @@ func measureClientPublish(ctx context.Context, t *target, timing timing) (sample
 	defer sub.Close()
 	stop := context.AfterFunc(ctx, func() { _ = sub.Close() })
 	defer stop()
-	subscriptions, n := f.Subscriptions(t.dialect)
-	if err := sub.Subscribe(t.dialect, subscriptions, n); err != nil {
+	subscriptions := f.Subscriptions(t.dialect)
+	if err := sub.Subscribe(t.dialect, subscriptions); err != nil {
 		return noSample(), err
 	}
 	r, err := load.NewReceiver(sub, t.dialect, expected)

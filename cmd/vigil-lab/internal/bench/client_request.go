@@ -23,7 +23,7 @@ func measureClientRequest(ctx context.Context, t *target, timing timing) (sample
 	defer service.Close()
 	stop := context.AfterFunc(ctx, func() { _ = service.Close() })
 	defer stop()
-	if err := service.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, worker.ServiceSubject, "", 1), 1); err != nil {
+	if err := service.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, worker.ServiceSubject, "", 1)); err != nil {
 		return noSample(), err
 	}
 	failed := make(chan error, 1)

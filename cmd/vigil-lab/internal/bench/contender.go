@@ -16,21 +16,16 @@ type Kind int
 
 // The kinds of contenders.
 const (
-	NATS     Kind = iota // a NATS broker
-	RESP                 // Redis
-	Bytes                // the relay, which copies any bytes
-	Client               // a client library, which connects to the first contender, a NATS broker
-	Failover             // a client of a cluster whose server loses power; see Contender.FailOver
-	Herding              // thousands of clients that reconnect at the same time; see Contender.Broker
-	Streams              // a NATS broker with JetStream
+	NATS    Kind = iota // a NATS broker
+	Bytes               // the relay, which copies any bytes
+	Client              // a client library, which connects to the first contender, a NATS broker
+	Herding             // thousands of clients that reconnect at the same time; see Contender.Broker
+	Streams             // a NATS broker with JetStream
 )
 
 // dialect returns the protocol between the load generator and a contender of this kind.
 func (k Kind) dialect() load.Dialect {
-	switch k {
-	case RESP:
-		return load.Redis{}
-	case Bytes:
+	if k == Bytes {
 		return load.Relay{}
 	}
 	return load.NATS{}
@@ -38,8 +33,6 @@ func (k Kind) dialect() load.Dialect {
 
 // Options configure a contender's process.
 type Options struct {
-	// PingInterval is the broker's ping interval. 0 means the broker's default.
-	PingInterval time.Duration
 	// Secure makes the broker require TLS.
 	Secure bool
 	// WebSocket makes the broker print its URL for WebSocket clients.
@@ -63,17 +56,12 @@ type Contender struct {
 	Kind Kind
 	// Command returns the command that starts the contender. The process prints its URL as soon as it listens.
 	Command func(Options) fault.Command
-	// FailOver is for the kind Failover, instead of Command. It simulates a power loss of the client's server in a
-	// cluster. took is the time until the client was connected to another server, and within the limit for that time.
-	FailOver func(context.Context) (took, within time.Duration, err error)
 	// Broker is for the kind Herding. It returns the command that starts the broker of the clients.
 	Broker func(Options) fault.Command
 	// Roles are the values of Options.Role that a client supports. nil means all.
 	Roles []string
 	// Identifies is true for a client that adds a Nats-Msg-Id header with a rising ID to every message.
 	Identifies bool
-	// Missing is the reason why the contender cannot take part. It is empty if it can take part.
-	Missing string
 }
 
 // target is a running contender.
@@ -90,9 +78,7 @@ type target struct {
 
 // start starts a contender and waits until it listens.
 func (c Contender) start(ctx context.Context, o Options) (*target, error) {
-	starting, cancel := context.WithTimeout(ctx, load.SetupTimeout)
-	defer cancel()
-	p, err := fault.StartProcess(starting, c.Command(o))
+	p, err := startProcess(ctx, c.Command(o))
 	if err != nil {
 		return nil, err
 	}
@@ -113,10 +99,6 @@ func (c Contender) start(ctx context.Context, o Options) (*target, error) {
 			return nil, fmt.Errorf("broker: %w", err)
 		}
 		t.broker = broker.Host
-	}
-	if err := t.awaitReady(starting); err != nil {
-		p.Kill()
-		return nil, err
 	}
 	return t, nil
 }

@@ -37,7 +37,7 @@
 //
 // A [Contender] is a command to start and a [Kind]. The bench uses only its protocol, so all brokers are treated alike.
 // The relay ([ServeRelay]) only copies bytes from one connection to another: with one publisher and one subscriber, no
-// broker can need less. Redis ([FindRedis]) takes part in the scenarios that its publish/subscribe supports.
+// broker can need less.
 //
 // # Clients
 //

@@ -46,7 +46,7 @@ func newExchange(ctx context.Context, t *target) (*exchange, error) {
 		}
 		e.conns = append(e.conns, c)
 		context.AfterFunc(ctx, func() { _ = c.Close() })
-		if err := c.Subscribe(d, d.AppendSubscribe(nil, side.receives.Subject, "", 1), 1); err != nil {
+		if err := c.Subscribe(d, d.AppendSubscribe(nil, side.receives.Subject, "", 1)); err != nil {
 			return e, err
 		}
 		delivery := d.AppendDelivery(nil, side.receives)
@@ -144,32 +144,9 @@ func measureExchange(ctx context.Context, t *target, timing timing) (sample, err
 		return s, err
 	}
 	watch.stop(&s)
-	s.latency(times)
-	return s, nil
-}
-
-// measureBusyExchange runs a measured round with requests and replies, while a publisher sends as fast as it can. It
-// returns the rate and CPU time of the publisher's messages, and the latency of the requests.
-func measureBusyExchange(ctx context.Context, t *target, timing timing) (sample, error) {
-	defer moreProcs()()
-	e, err := newExchange(ctx, t)
-	defer e.closeAll()
-	if err != nil {
-		return noSample(), err
-	}
-	var times []time.Duration
-	s, err := measureFlow(ctx, load.SimpleFlow(1, 1, 128), t, timing, func(d time.Duration) (err error) {
-		times, err = e.requestFor(d, times[:0])
-		return err
-	})
-	s.latency(times)
-	return s, err
-}
-
-// latency sets the percentiles of times in s.
-func (s *sample) latency(times []time.Duration) {
 	slices.Sort(times)
 	s.p50, s.p99 = percentile(times, 0.50), percentile(times, 0.99)
+	return s, nil
 }
 
 // moreProcs raises GOMAXPROCS above the number of CPUs until undo is called. Then a goroutine whose data has arrived need

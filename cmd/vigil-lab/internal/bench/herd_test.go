@@ -36,7 +36,7 @@ func TestHerd(t *testing.T) {
 		b.Contenders = append(b.Contenders, Contender{
 			Name: library, Kind: Herding, Roles: []string{RolePlain},
 			Broker: func(o Options) fault.Command {
-				return fault.Command{Args: []string{lab.ServeCommand, lab.Vigil, "0s", cmp.Or(o.Address, home)}}
+				return fault.Command{Args: []string{lab.ServeCommand, lab.Vigil, cmp.Or(o.Address, home)}}
 			},
 			Command: func(o Options) fault.Command {
 				return fault.Command{Args: []string{herd.Command, library, strconv.Itoa(o.Clients), o.Broker}}

@@ -3,10 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
-
-	"vigil/internal/lab/fault"
 )
 
 // measureIdle runs a round that measures the memory of an idle connection.
@@ -38,29 +35,12 @@ func measureIdle(ctx context.Context, t *target, timing timing) (sample, error) 
 // first PING is not counted.
 const firstPing = 3 * time.Second
 
-// measureClientPings runs a round in which every idle connection sends a PING once a second.
-func measureClientPings(ctx context.Context, t *target, timing timing) (sample, error) {
-	return measurePings(ctx, t, timing, (*idleConns).ping, func(c *idleConns) *atomic.Int64 { return &c.pongs })
-}
-
-// brokerPingInterval is the ping interval of the broker in the scenario "broker-pings".
-const brokerPingInterval = time.Second
-
-// measureBrokerPings runs a round in which the broker sends every idle connection a PING once a second. The target must
-// have been started with brokerPingInterval.
-func measureBrokerPings(ctx context.Context, t *target, timing timing) (sample, error) {
-	wait := func(c *idleConns, d time.Duration) error { return fault.Wait(c.ctx, d) }
-	return measurePings(ctx, t, timing, wait, func(c *idleConns) *atomic.Int64 { return &c.pings })
-}
-
 // minPingShare is the minimum share of the expected PINGs for a valid round. On a busy machine some PINGs are late. That
 // hardly matters, because the CPU time is measured per PING.
 const minPingShare = 0.5
 
-// measurePings opens idle connections, and measures the CPU time per PING. It calls wait for the time before the
-// measurement, and again for the measurement. If the clients must send the PINGs, wait sends them. counter returns the
-// counter of the PINGs, or of the PONGs that answer them.
-func measurePings(ctx context.Context, t *target, timing timing, wait func(*idleConns, time.Duration) error, counter func(*idleConns) *atomic.Int64) (sample, error) {
+// measureClientPings runs a round in which every idle connection sends a PING once a second.
+func measureClientPings(ctx context.Context, t *target, timing timing) (sample, error) {
 	s := noSample()
 	n, err := idleConnLimit(timing)
 	if err != nil {
@@ -71,11 +51,11 @@ func measurePings(ctx context.Context, t *target, timing timing, wait func(*idle
 	if err != nil {
 		return s, err
 	}
-	if err := wait(c, firstPing); err != nil {
+	if err := c.ping(firstPing); err != nil {
 		return s, err
 	}
-	watch := startWatch(t.meter, counter(c).Load)
-	if err := wait(c, timing.pings); err != nil {
+	watch := startWatch(t.meter, c.pongs.Load)
+	if err := c.ping(timing.pings); err != nil {
 		return s, err
 	}
 	watch.stop(&s)

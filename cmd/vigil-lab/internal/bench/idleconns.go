@@ -14,8 +14,7 @@ import (
 // idleConns are many idle connections with one subscription each. They only answer the broker's PINGs.
 type idleConns struct {
 	conns []*load.Conn
-	// pongs and pings are the numbers of PONGs and PINGs from the broker.
-	pongs, pings atomic.Int64
+	pongs atomic.Int64 // number of PONGs from the broker
 
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -67,7 +66,7 @@ func (c *idleConns) add(t *target, i int) error {
 	}
 	c.conns[i] = conn
 	subscription := t.dialect.AppendSubscribe(nil, fmt.Sprintf("bench.idle.%d", i), "", 1)
-	if err := conn.Subscribe(t.dialect, subscription, 1); err != nil {
+	if err := conn.Subscribe(t.dialect, subscription); err != nil {
 		return err
 	}
 	// This goroutine ends with the connection. closeAll waits for it.
@@ -92,7 +91,6 @@ func (c *idleConns) serve(t *target, conn *load.Conn) error {
 		case line == "PONG":
 			c.pongs.Add(1)
 		case answer != "":
-			c.pings.Add(1)
 			if err := conn.WriteString(answer); err != nil {
 				return err
 			}

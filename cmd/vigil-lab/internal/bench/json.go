@@ -26,17 +26,9 @@ type jsonResult struct {
 	P99Span       span `json:"p99_us_span"`
 	Noisy         bool `json:"noisy"`
 
-	Allocs    *float64 `json:"allocs_per_msg,omitempty"`
-	Worst     *float64 `json:"worst_second,omitempty"`
-	CalmWorst *float64 `json:"calm_worst_second,omitempty"`
-	CalmP99   *float64 `json:"calm_p99_us,omitempty"`
-	Seconds   []Second `json:"seconds,omitempty"`
-	RateShare *float64 `json:"rate_share,omitempty"`
-	Burst     *float64 `json:"burst_msgs,omitempty"`
-	InTime    *int     `json:"in_time,omitempty"`
-	P50Span   span     `json:"p50_us_span,omitempty"`
-	Herd      *Herd    `json:"herd,omitempty"`
-	Error     string   `json:"error,omitempty"`
+	Allocs *float64 `json:"allocs_per_msg,omitempty"`
+	Herd   *Herd    `json:"herd,omitempty"`
+	Error  string   `json:"error,omitempty"`
 }
 
 // span has the minimum and maximum of the rounds. nil means that the value was not measured.
@@ -64,13 +56,7 @@ func (r Result) json() jsonResult {
 		PerSecond: medianOf(r.PerSecond), CPU: medianOf(r.CPU), P50: medianOf(r.P50), P99: medianOf(r.P99),
 		Peak: medianOf(r.Peak), Each: medianOf(r.Each), Size: medianOf(r.Size),
 		PerSecondSpan: spanOf(r.PerSecond), CPUSpan: spanOf(r.CPU), P99Span: spanOf(r.P99), Noisy: r.Noisy(),
-		Allocs: medianOf(r.Allocs),
-		Worst:  medianOf(r.Worst), CalmWorst: medianOf(r.CalmWorst), CalmP99: medianOf(r.CalmP99), Seconds: r.Seconds,
-		RateShare: medianOf(r.RateShare), Burst: medianOf(r.Burst),
-		InTime: r.InTime, Herd: r.Herd,
-	}
-	if r.InTime != nil {
-		j.P50Span = spanOf(r.P50)
+		Allocs: medianOf(r.Allocs), Herd: r.Herd,
 	}
 	if r.Err != nil {
 		j.Error = r.Err.Error()

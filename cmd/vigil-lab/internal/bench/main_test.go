@@ -6,7 +6,6 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"time"
 
 	"vigil/cmd/vigil-lab/internal/bench/client"
 	"vigil/cmd/vigil-lab/internal/bench/herd"
@@ -18,21 +17,17 @@ import (
 // The bench starts the test binary as its contenders.
 func TestMain(m *testing.M) {
 	testenv.Play(map[string]func(args []string) error{
-		lab.ServeCommand: func(args []string) error { // NAME PING-INTERVAL [ADDRESS|tls|websocket]
-			interval, err := time.ParseDuration(args[1])
-			if err != nil {
-				return err
-			}
+		lab.ServeCommand: func(args []string) error { // NAME [ADDRESS|tls|websocket]
 			addr := "127.0.0.1:0"
-			options := lab.ServeOptions{PingInterval: interval}
+			var options lab.ServeOptions
 			switch {
-			case len(args) < 3:
-			case args[2] == "tls":
+			case len(args) < 2:
+			case args[1] == "tls":
 				options.TLS = true
-			case args[2] == "websocket":
+			case args[1] == "websocket":
 				options.WebSocket = true
 			default:
-				addr = args[2]
+				addr = args[1]
 			}
 			return lab.Serve(args[0], addr, options, os.Stdout)
 		},
@@ -56,7 +51,7 @@ func TestMain(m *testing.M) {
 // contender returns this program as a broker.
 func contender(name string) Contender {
 	return Contender{Name: name, Command: func(o Options) fault.Command {
-		args := []string{lab.ServeCommand, name, o.PingInterval.String()}
+		args := []string{lab.ServeCommand, name}
 		if o.Secure {
 			args = append(args, "tls")
 		}

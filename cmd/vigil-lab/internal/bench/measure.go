@@ -35,29 +35,13 @@ type sample struct {
 	each      float64 // memory for a connection or subscription, in KiB
 	allocs    float64 // a client's heap allocations for an operation
 
-	healthy healthySample
-	inTime  bool  // for a failover: within its time limit
-	herd    *Herd // nil if no clients had to reconnect
-}
-
-// healthySample has the results of the subscribers that read while others do not.
-type healthySample struct {
-	// For the scenario in which one subscriber stops reading. worst is the rate of the other subscribers in their worst
-	// second, as a share of their usual rate. calmWorst is the same for the time before that subscriber stopped. calmP99
-	// is the latency in that time, in microseconds.
-	worst, calmWorst, calmP99 float64
-	seconds                   []Second
-
-	// For the scenarios with frozen subscribers. rateShare is the healthy subscriber's rate, as a share of its rate without
-	// them. burst is the number of published messages.
-	rateShare, burst float64
+	herd *Herd // nil if no clients had to reconnect
 }
 
 // noSample returns a sample without values.
 func noSample() sample {
 	return sample{
 		perSecond: unknown, cpu: unknown, p50: unknown, p99: unknown, peak: unknown, size: unknown, each: unknown, allocs: unknown,
-		healthy: healthySample{worst: unknown, calmWorst: unknown, calmP99: unknown, rateShare: unknown, burst: unknown},
 	}
 }
 
@@ -88,19 +72,15 @@ func (w stopwatch) stop(s *sample) {
 	s.perSecond, s.peak = done/end.began.Sub(w.began).Seconds(), w.meter.peak()
 }
 
-// measureFlow runs a measured round of a flow. While the publishers publish, it calls meanwhile for the warm-up, and then
-// again for the window. Each time, meanwhile must return after the given time. If meanwhile is nil, measureFlow only waits.
-func measureFlow(ctx context.Context, f load.Flow, t *target, timing timing, meanwhile func(time.Duration) error) (sample, error) {
+// measureFlow runs a measured round of a flow.
+func measureFlow(ctx context.Context, f load.Flow, t *target, timing timing) (sample, error) {
 	s := noSample()
 	err := f.Run(ctx, t.dialect, t.addr, timing.stall, func(ctx context.Context, delivered func() int64) error {
-		if meanwhile == nil {
-			meanwhile = func(d time.Duration) error { return fault.Wait(ctx, d) }
-		}
-		if err := meanwhile(timing.warm); err != nil {
+		if err := fault.Wait(ctx, timing.warm); err != nil {
 			return err
 		}
 		watch := startWatch(t.meter, delivered)
-		if err := meanwhile(timing.window); err != nil {
+		if err := fault.Wait(ctx, timing.window); err != nil {
 			return err
 		}
 		watch.stop(&s)

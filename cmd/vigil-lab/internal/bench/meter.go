@@ -52,19 +52,6 @@ func (m meter) settled(ctx context.Context) (float64, error) {
 	return last, nil
 }
 
-// peakStep is the interval between two checks of awaitPeak.
-const peakStep = 20 * time.Millisecond
-
-// awaitPeak waits until the peak memory reaches kib, or ctx ends.
-func (m meter) awaitPeak(ctx context.Context, kib float64) {
-	for {
-		err := fault.Wait(ctx, peakStep)
-		if err != nil || m.peak() >= kib {
-			return
-		}
-	}
-}
-
 // status returns a value from /proc/PID/status, in KiB.
 func (m meter) status(name string) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.pid))

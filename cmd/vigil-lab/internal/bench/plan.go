@@ -56,7 +56,7 @@ func (b Bench) plan() []step {
 			}
 		}
 		// For the CPU profile, there is one more round, which is not measured.
-		wantsProfile := b.ProfileDir != "" && !s.isFailover() && !s.IsHerd()
+		wantsProfile := b.ProfileDir != "" && !s.IsHerd()
 		if i := slices.IndexFunc(b.contenders(s), b.isFirst); wantsProfile && i >= 0 {
 			options := s.options
 			options.CPUProfile = filepath.Join(b.ProfileDir, s.Name+".pprof")
@@ -83,8 +83,7 @@ func (b Bench) isFirst(c Contender) bool { return c.Name == b.Contenders[0].Name
 // contenders returns the contenders that can take part in a scenario.
 func (b Bench) contenders(s Scenario) []Contender {
 	return slices.DeleteFunc(slices.Clone(b.Contenders), func(c Contender) bool {
-		return c.Missing != "" || !slices.Contains(s.kinds, c.Kind) ||
-			c.Roles != nil && !slices.Contains(c.Roles, s.options.Role)
+		return !slices.Contains(s.kinds, c.Kind) || c.Roles != nil && !slices.Contains(c.Roles, s.options.Role)
 	})
 }
 

@@ -4,10 +4,8 @@ package bench
 
 import (
 	"bytes"
-	"encoding/xml"
 	"errors"
 	"flag"
-	"io"
 	"os"
 	"slices"
 	"testing"
@@ -20,7 +18,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // example returns results with everything that a report can show.
 func example() (Bench, []Result) {
 	b := Bench{Contenders: []Contender{
-		{Name: "vigil"}, {Name: "nats-server"}, {Name: "redis", Missing: "redis-server is not installed"}, {Name: "relay", Kind: Bytes},
+		{Name: "vigil"}, {Name: "nats-server"}, {Name: "relay", Kind: Bytes},
 		{Name: "vigil", Kind: Client}, {Name: "nats.go", Kind: Client},
 	}}
 	flow := Scenario{Name: "1-to-1-128B", Counts: "deliveries"}
@@ -43,7 +41,7 @@ func example() (Bench, []Result) {
 		newResult(flow, "relay", &scenarioResults{samples: []sample{at(1.23e7, 0.0589, unknown, unknown, 31<<10, unknown)}}),
 		newResult(latency, "vigil", &scenarioResults{samples: []sample{at(15_000, 9.12, 51, 120.4, 30<<10, 3.5)}}),
 		newResult(latency, "nats-server", &scenarioResults{samples: []sample{at(987, unknown, 110, 1234, unknown, 43.5)}}),
-		newResult(latency, "redis", &scenarioResults{err: errors.New("request-reply on redis, round 1 of 5: stalled")}),
+		newResult(latency, "other", &scenarioResults{err: errors.New("request-reply on other, round 1 of 5: stalled")}),
 		newResult(client, "vigil", library(3.1e6, 0.2, 0.052)),
 		newResult(client, "nats.go", library(1.9e6, 0.41, 3)),
 		newResult(publish, "vigil", library(5e6, 0.08, 0)),
@@ -65,7 +63,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden(t, "testdata/report.json", json.Bytes())
-	if err := Failure(results); err == nil || err.Error() != "bench: request-reply on redis, round 1 of 5: stalled" {
+	if err := Failure(results); err == nil || err.Error() != "bench: request-reply on other, round 1 of 5: stalled" {
 		t.Errorf("failure %v", err)
 	}
 }
@@ -83,32 +81,5 @@ func golden(t *testing.T, file string, got []byte) {
 	}
 	if !bytes.Equal(got, want) {
 		t.Errorf("%s differs (-update rewrites it); got:\n%s", file, got)
-	}
-}
-
-func TestChart(t *testing.T) {
-	b, results := example()
-	results[0].Broker = `<vigil & "co">`
-	b.Contenders[0].Name = results[0].Broker
-	var chart bytes.Buffer
-	if err := WriteSVG(&chart, b, results, Ratios(results, b.Contenders[0].Name, "nats-server")); err != nil {
-		t.Fatal(err)
-	}
-	bars := 0
-	for decoder := xml.NewDecoder(bytes.NewReader(chart.Bytes())); ; {
-		token, err := decoder.Token()
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			t.Fatalf("not well-formed: %v\n%s", err, chart.Bytes())
-		}
-		if e, ok := token.(xml.StartElement); ok && e.Name.Local == "rect" {
-			bars++
-		}
-	}
-	// Those with a processor time or memory, and the background.
-	if bars != 3+2+2+3+1 {
-		t.Errorf("%d rectangles", bars)
 	}
 }

@@ -23,17 +23,6 @@ type Result struct {
 	Size, Each *Summary
 	// Allocs is the number of a client's heap allocations for an operation.
 	Allocs *Summary
-	// The next four are for the scenario with a subscriber that stops reading. Worst is the rate of the other subscribers
-	// in the worst second, as a share of their usual rate. CalmWorst and CalmP99 are the worst second and the P99 before
-	// that subscriber stopped. Seconds has the seconds of the last round.
-	Worst, CalmWorst, CalmP99 *Summary
-	Seconds                   []Second
-	// RateShare is the rate of a healthy subscriber among frozen ones, as a share of its rate without them. Burst is the
-	// number of messages in that measurement.
-	RateShare, Burst *Summary
-	// InTime is the number of rounds in which a client was connected to another server within its time limit. nil means
-	// that there was no failover.
-	InTime *int
 	// Herd describes how thousands of clients reconnected in the last round. It is nil in other scenarios.
 	Herd *Herd
 	// Err is the error that ended the contender's rounds, or nil.
@@ -55,11 +44,6 @@ func newResult(s Scenario, broker string, m *scenarioResults) Result {
 		{&r.Size, func(s sample) float64 { return s.size }},
 		{&r.Each, func(s sample) float64 { return s.each }},
 		{&r.Allocs, func(s sample) float64 { return s.allocs }},
-		{&r.Worst, func(s sample) float64 { return s.healthy.worst }},
-		{&r.CalmWorst, func(s sample) float64 { return s.healthy.calmWorst }},
-		{&r.CalmP99, func(s sample) float64 { return s.healthy.calmP99 }},
-		{&r.RateShare, func(s sample) float64 { return s.healthy.rateShare }},
-		{&r.Burst, func(s sample) float64 { return s.healthy.burst }},
 	} {
 		all := make([]float64, len(m.samples))
 		for i, s := range m.samples {
@@ -67,16 +51,8 @@ func newResult(s Scenario, broker string, m *scenarioResults) Result {
 		}
 		*field.summary = summarize(all)
 	}
-	if s.isFailover() && m.err == nil {
-		r.InTime = new(0)
-		for _, s := range m.samples {
-			if s.inTime {
-				*r.InTime++
-			}
-		}
-	}
 	if last := len(m.samples) - 1; last >= 0 {
-		r.Seconds, r.Herd = m.samples[last].healthy.seconds, m.samples[last].herd
+		r.Herd = m.samples[last].herd
 	}
 	return r
 }

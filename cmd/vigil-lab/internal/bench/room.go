@@ -36,7 +36,7 @@ func measureRoom(ctx context.Context, t *target, timing timing) (sample, error) 
 			return s, err
 		}
 		context.AfterFunc(ctx, func() { _ = c.Close() })
-		if err := c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, roomSubject, "", 1), 1); err != nil {
+		if err := c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, roomSubject, "", 1)); err != nil {
 			return s, err
 		}
 		conns[i] = c

@@ -151,9 +151,6 @@ func (m *scenarioResults) run(ctx context.Context, s step, t timing) {
 
 // run starts the contender's process, verifies or measures the contender, and ends the process.
 func (s step) run(ctx context.Context, timing timing) (got sample, err error) {
-	if s.contender.Kind == Failover {
-		return s.contender.playFailover(ctx)
-	}
 	if s.contender.Kind == Herding {
 		return s.contender.playHerd(ctx, s.options, timing)
 	}

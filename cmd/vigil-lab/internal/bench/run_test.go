@@ -28,7 +28,7 @@ func choose(t *testing.T, names ...string) []Scenario {
 // TestRun measures both brokers and the relay for real, briefly.
 func TestRun(t *testing.T) {
 	t.Parallel()
-	names := []string{"1-to-1-1KiB", "request-busy"} // the relay takes part only in the first
+	names := []string{"1-to-1-1KiB", "request-reply"} // the relay takes part only in the first
 	if testenv.All() {
 		names = append(names, "1-to-1-128B-tls", "1-to-1-128B-ws", "queue-of-8", "1-to-nobody", "room-50")
 	}
@@ -110,9 +110,9 @@ func TestChoose(t *testing.T) {
 		quick bool
 		want  func(n int) bool
 	}{
-		{nil, false, func(n int) bool { return n == len(Scenarios())-8 }},
+		{nil, false, func(n int) bool { return n == len(Scenarios())-6 }},
 		{nil, true, func(n int) bool { return n > 5 && n < len(Scenarios()) }},
-		{[]string{"client-failover"}, true, func(n int) bool { return n == 1 }}, // has to be named
+		{[]string{"herd"}, true, func(n int) bool { return n == 1 }}, // has to be named
 		{[]string{"headers", "10-to-1"}, true, func(n int) bool { return n == 2 }},
 	} {
 		got, err := Choose(tc.names, tc.quick)

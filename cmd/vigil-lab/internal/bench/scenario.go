@@ -39,17 +39,11 @@ type Scenario struct {
 // Values of Scenario.kinds.
 var (
 	natsOnly      = []Kind{NATS}
-	brokers       = []Kind{NATS, RESP}
-	withRelay     = []Kind{NATS, RESP, Bytes}
+	withRelay     = []Kind{NATS, Bytes}
 	clients       = []Kind{Client}
-	failovers     = []Kind{Failover}
 	herds         = []Kind{Herding}
 	streamBrokers = []Kind{Streams}
 )
-
-// FailoverScenario is the name of the only scenario that needs network namespaces. It must run in a process that
-// fault.RunIsolated has started.
-const FailoverScenario = "client-failover"
 
 // The scenarios in which thousands of clients reconnect after their broker was killed. Their contenders are of the
 // kind [Herding].
@@ -57,32 +51,18 @@ const (
 	HerdScenario    = "herd"
 	SecureScenario  = "herd-tls"
 	StarvedScenario = "herd-starved"
-	// In SlowTLSScenario the broker has CPU time for about 160 TLS handshakes a second.
-	SlowTLSScenario = "herd-tls-starved"
 )
 
 // Scenarios returns all scenarios, in the order in which they run and are shown.
 func Scenarios() []Scenario {
-	return slices.Concat(flowScenarios(), latencyScenarios(), connectionScenarios(), []Scenario{{
+	return slices.Concat(flowScenarios(), []Scenario{{
+		Name: "request-reply", Counts: "requests", kinds: natsOnly, quick: true,
+		About:   "one request at a time, 16 bytes there and back: latency",
+		measure: measureExchange,
+	}}, connectionScenarios(), []Scenario{{
 		Name: "room-50", Counts: "deliveries", kinds: natsOnly, measure: measureRoom,
 		About: "50 members that each receive everything, and send single messages of 16 bytes: the next one when their own has come back",
-	}, {
-		Name: "one-stuck", Counts: "deliveries", kinds: natsOnly, maxRounds: 1,
-		About:   "100 subscribers, 5000 messages a second, and one of them stops reading: what the others receive",
-		measure: measureStuck, extraTime: fixedTime(stuckWarm + stuckCalm + stuckDisturbed),
-	}, {
-		Name: "100-frozen", Counts: "deliveries", kinds: natsOnly, maxRounds: 3,
-		About:   "a burst of 1 KiB messages to 100 subscribers that never read and a healthy one, all with the same subscription ID: the healthy one's rate, the broker's memory",
-		measure: newFrozenLoad(equalSIDs).measure, extraTime: fixedTime(frozenMaxTime / 2),
-	}, {
-		Name: "100-frozen-sids", Counts: "deliveries", kinds: natsOnly, maxRounds: 3,
-		About:   "the same with different subscription IDs",
-		measure: newFrozenLoad(differentSIDs).measure, extraTime: fixedTime(frozenMaxTime / 2),
 	}}, clientScenarios(), []Scenario{{
-		Name: FailoverScenario, Counts: "failovers", kinds: failovers, onlyByName: true,
-		About:     "the server of a client, in a cluster of three, loses power without a FIN: time until the client is connected to another server; only if named; runs in network namespaces",
-		extraTime: fixedTime(failoverTime),
-	}, {
 		Name: HerdScenario, Counts: "clients", kinds: herds, onlyByName: true, maxRounds: 1,
 		About:   "a broker with 2000 clients, or --connections, is killed and started again 1 s later: time until they have reconnected, also as a multiple of the time that they need to connect 100 at a time; only if named",
 		options: Options{Role: RolePlain}, extraTime: herdTime,
@@ -94,10 +74,6 @@ func Scenarios() []Scenario {
 		Name: StarvedScenario, Counts: "clients", kinds: herds, onlyByName: true, maxRounds: 1,
 		About:   "the same without TLS, and with a fifth of a CPU for the broker; only if named",
 		options: Options{Role: RolePlain, Starved: true}, extraTime: func(t timing) time.Duration { return 5 * herdTime(t) },
-	}, {
-		Name: SlowTLSScenario, Counts: "clients", kinds: herds, onlyByName: true, maxRounds: 1,
-		About:   "the same with TLS; only if named",
-		options: Options{Role: RoleSecure, Starved: true}, extraTime: func(t timing) time.Duration { return 15 * herdTime(t) },
 	}, {
 		Name: "stored-4000", Counts: "messages", kinds: streamBrokers, onlyByName: true,
 		About:   "messages of 128 bytes are stored in a stream on disk and acknowledged, up to 4000 in flight; only if named",
@@ -112,9 +88,6 @@ func Scenarios() []Scenario {
 		measure: measureReplay, extraTime: fixedTime(5 * time.Second),
 	}})
 }
-
-// isFailover reports whether s measures clients whose server loses power.
-func (s Scenario) isFailover() bool { return slices.Contains(s.kinds, Failover) }
 
 // IsHerd reports whether s measures thousands of clients that reconnect at the same time.
 func (s Scenario) IsHerd() bool { return slices.Contains(s.kinds, Herding) }
@@ -180,15 +153,15 @@ func flowScenarios() []Scenario {
 			func() load.Flow { return load.SimpleFlow(1, 1, 1<<10) })),
 		encrypted(flowScenario("1-to-100-tls", "one publisher, 100 subscribers that each receive everything, 128 bytes, with TLS", natsOnly, false,
 			func() load.Flow { return load.SimpleFlow(1, 100, 128) })),
-		flowScenario("1-to-100", "one publisher, 100 subscribers that each receive everything, 128 bytes", brokers, true,
+		flowScenario("1-to-100", "one publisher, 100 subscribers that each receive everything, 128 bytes", natsOnly, true,
 			func() load.Flow { return load.SimpleFlow(1, 100, 128) }),
-		flowScenario("10-to-1", "ten publishers, one subscriber, 128 bytes", brokers, true,
+		flowScenario("10-to-1", "ten publishers, one subscriber, 128 bytes", natsOnly, true,
 			func() load.Flow { return load.SimpleFlow(10, 1, 128) }),
-		flowScenario("4-to-4", "four publishers, four subscribers that each receive everything, 128 bytes", brokers, true,
+		flowScenario("4-to-4", "four publishers, four subscribers that each receive everything, 128 bytes", natsOnly, true,
 			func() load.Flow { return load.SimpleFlow(4, 4, 128) }),
-		flowScenario("1-to-nobody", "one publisher, no subscriber, 128 bytes", brokers, true,
+		flowScenario("1-to-nobody", "one publisher, no subscriber, 128 bytes", natsOnly, true,
 			func() load.Flow { return load.SimpleFlow(1, 0, 128) }),
-		flowScenario("1000-subjects", "1000 subjects by turns, one subscriber with a subscription for each, 128 bytes", brokers, true,
+		flowScenario("1000-subjects", "1000 subjects by turns, one subscriber with a subscription for each, 128 bytes", natsOnly, true,
 			func() load.Flow { return load.ManySubjects(1000, 128) }),
 		flowScenario("100k-wildcard", "100,000 wildcard subscriptions of one subscriber, as many subjects in random order that match one each, 128 bytes", natsOnly, false,
 			func() load.Flow { return load.ManyWildcards(100_000, 128) }),
@@ -204,7 +177,7 @@ func flowScenario(name, about string, kinds []Kind, quick bool, build func() loa
 	return Scenario{
 		Name: name, About: about, Counts: "deliveries", kinds: kinds, quick: quick,
 		measure: func(ctx context.Context, t *target, timing timing) (sample, error) {
-			return measureFlow(ctx, f(), t, timing, nil)
+			return measureFlow(ctx, f(), t, timing)
 		},
 		verify: func(ctx context.Context, t *target, timing timing) error {
 			return f().Verify(ctx, t.dialect, t.addr, timing.stall, timing.bytes, timing.messages)
@@ -224,19 +197,6 @@ func overWebSocket(s Scenario) Scenario {
 	return s
 }
 
-// latencyScenarios returns the scenarios with requests and replies.
-func latencyScenarios() []Scenario {
-	return []Scenario{{
-		Name: "request-reply", Counts: "requests", kinds: natsOnly, quick: true,
-		About:   "one request at a time, 16 bytes there and back: latency",
-		measure: measureExchange,
-	}, {
-		Name: "request-busy", Counts: "deliveries", kinds: natsOnly, quick: true,
-		About:   "the same while a publisher sends as fast as it can: rate and CPU time of its messages, latency of the requests",
-		measure: measureBusyExchange,
-	}}
-}
-
 // connectionScenarios returns the scenarios with many connections or many subscriptions.
 func connectionScenarios() []Scenario {
 	return []Scenario{{
@@ -247,11 +207,6 @@ func connectionScenarios() []Scenario {
 		Name: "client-pings", Counts: "pings", kinds: natsOnly, maxRounds: 3,
 		About:   "the same connections, each sending a PING once a second",
 		measure: measureClientPings, extraTime: idleConnsTime(4 * time.Second),
-	}, {
-		Name: "broker-pings", Counts: "pings", kinds: natsOnly, maxRounds: 3,
-		About:   "the same connections; the broker sends each a PING once a second",
-		options: Options{PingInterval: brokerPingInterval},
-		measure: measureBrokerPings, extraTime: idleConnsTime(4 * time.Second),
 	}, {
 		Name: "connects", Counts: "connections", kinds: natsOnly, quick: true,
 		About:   "connect, subscribe, disconnect, eight clients at a time",

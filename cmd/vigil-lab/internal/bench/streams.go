@@ -44,7 +44,7 @@ func newStreamClient(ctx context.Context, t *target) (*streamClient, error) {
 	}
 	context.AfterFunc(ctx, func() { _ = c.Close() })
 	s := &streamClient{c: c, reader: bufio.NewReaderSize(c.Lines, load.ReadSize)}
-	if err = c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, storedInbox, "", 1), 1); err == nil {
+	if err = c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, storedInbox, "", 1)); err == nil {
 		err = c.WithDeadline(load.SetupTimeout, func() error {
 			return s.api("STREAM.CREATE."+storedStream, fmt.Sprintf(`{"name":%q,"subjects":[%q],"storage":"file"}`, storedStream, storedSubject))
 		})

@@ -54,7 +54,7 @@ func measureSubscriptions(ctx context.Context, t *target, timing timing) (sample
 		for i := range perClient {
 			b = t.dialect.AppendSubscribe(b, clientSubject(k, i), "", firstSID+i)
 		}
-		if err := c.Subscribe(t.dialect, b, perClient); err != nil {
+		if err := c.Subscribe(t.dialect, b); err != nil {
 			return s, err
 		}
 		done += int64(perClient)

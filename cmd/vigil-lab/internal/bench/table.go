@@ -113,9 +113,6 @@ func latencyText(s *Summary) string {
 	}
 }
 
-// secondsText formats microseconds as seconds.
-func secondsText(us float64) string { return fmt.Sprintf("%.2f s", us/1e6) }
-
 // memoryText formats KiB as MiB.
 func memoryText(s *Summary) string {
 	if s == nil {
@@ -136,7 +133,7 @@ func (b Bench) comparison(ratios []Ratio) string {
 func (b Bench) rivals() string {
 	names := b.Contenders[1].Name
 	for _, c := range slices.Backward(b.Contenders) {
-		if c.Kind == Client && c.Missing == "" {
+		if c.Kind == Client {
 			return names + ", or " + c.Name
 		}
 	}
@@ -156,19 +153,8 @@ Ratio: %s; above 1×, the first is better.
 	if slices.ContainsFunc(results, Result.Noisy) {
 		fmt.Fprintf(w, "~ The rounds differ by more than %.0f %%: measure again on a quieter machine.\n", noisy*100)
 	}
-	if !slices.ContainsFunc(results, func(r Result) bool { return r.CPU != nil || r.Peak != nil || r.InTime != nil || r.Herd != nil }) {
+	if !slices.ContainsFunc(results, func(r Result) bool { return r.CPU != nil || r.Peak != nil || r.Herd != nil }) {
 		fmt.Fprintln(w, "On this system the CPU time and memory of other processes are not known: there are only rates and latencies.")
-	}
-	for _, r := range results {
-		if r.Worst != nil {
-			fmt.Fprintf(w, "%s on %s: in the worst second, the other subscribers received %.1f %% of their usual rate\n    (%.1f %% before one stopped reading); p99 %s (%s before).\n",
-				r.Scenario.Name, r.Broker, 100*r.Worst.Median, 100*r.CalmWorst.Median, latencyText(r.P99), latencyText(r.CalmP99))
-		}
-	}
-	for _, r := range results {
-		if r.RateShare != nil {
-			r.writeFrozenNote(w)
-		}
 	}
 	for _, r := range results {
 		if r.Allocs != nil {
@@ -176,29 +162,8 @@ Ratio: %s; above 1×, the first is better.
 		}
 	}
 	for _, r := range results {
-		if r.InTime != nil {
-			fmt.Fprintf(w, "%s, %s: connected to another server in time in %d of %d rounds, after %s to %s.\n",
-				r.Scenario.Name, r.Broker, *r.InTime, r.Rounds, secondsText(r.P50.Min), secondsText(r.P50.Max))
-		}
-	}
-	for _, r := range results {
 		if r.Herd != nil {
 			fmt.Fprintf(w, "%s, %s: %v.\n", r.Scenario.Name, r.Broker, *r.Herd)
 		}
-	}
-	for _, c := range b.Contenders {
-		if c.Missing != "" {
-			fmt.Fprintf(w, "%s is left out: %s.\n", c.Name, c.Missing)
-		}
-	}
-}
-
-// writeFrozenNote writes the results of a scenario with frozen subscribers that have no column in the table.
-func (r Result) writeFrozenNote(w io.Writer) {
-	fmt.Fprintf(w, "%s on %s: the healthy subscriber kept %.1f %% of its rate (%.1f–%.1f %%).\n",
-		r.Scenario.Name, r.Broker, 100*r.RateShare.Median, 100*r.RateShare.Min, 100*r.RateShare.Max)
-	if r.Burst.Median < frozenMessages {
-		fmt.Fprintf(w, "    The limit of %v or %d MiB ended the burst after %.0f of %d messages.\n",
-			frozenMaxTime, frozenMaxMemory/1024, r.Burst.Median, frozenMessages)
 	}
 }

@@ -186,39 +186,3 @@ func TestLabErrors(t *testing.T) {
 		})
 	}
 }
-
-// The benchmark has a scenario for the time until clients of a cluster are connected to another server. It isolates
-// itself.
-func TestFailoverIsMeasured(t *testing.T) {
-	t.Parallel()
-	rig.NeedPackets(t)
-	p := rig.StartProgram(t, nil, "vigil-lab", "bench", "--scenario", "client-failover", "--rounds", "1", "--json")
-	select {
-	case <-p.Ended: // three clusters one after another, while other tests run
-	case <-time.After(2 * testenv.Patience):
-	}
-	if status := p.Status(t); status != 0 {
-		t.Fatalf("exit status %d: %s", status, &p.Err)
-	}
-	var clients []string
-	for _, line := range p.Out.Lines() {
-		var r struct {
-			Scenario, Broker string
-			Rounds           int
-			P50              float64 `json:"p50_us"`
-			InTime           *int    `json:"in_time"`
-			RatioOf          string  `json:"ratio_of"`
-		}
-		testenv.Must(t, json.Unmarshal([]byte(line), &r))
-		if r.RatioOf != "" {
-			continue
-		}
-		clients = append(clients, r.Broker)
-		if took := time.Duration(r.P50) * time.Microsecond; r.Scenario != "client-failover" || r.Rounds != 1 || r.InTime == nil || took < 500*time.Millisecond || took > testenv.Patience {
-			t.Errorf("%s", line)
-		}
-	}
-	if want := []string{"vigil", "vigil-1s", "nats.go-1s"}; !slices.Equal(clients, want) {
-		t.Errorf("clients %v, want %v", clients, want)
-	}
-}

@@ -86,13 +86,13 @@ func (c *Conn) WriteString(text string) error {
 	return err
 }
 
-// Subscribe writes subscriptions, which are n operations, and waits until they are in effect.
-func (c *Conn) Subscribe(d Dialect, subscriptions []byte, n int) error {
+// Subscribe writes subscriptions and waits until they are in effect.
+func (c *Conn) Subscribe(d Dialect, subscriptions []byte) error {
 	return c.WithDeadline(6*SetupTimeout, func() error {
 		if _, err := c.Write(subscriptions); err != nil {
 			return fmt.Errorf("subscribe: %w", err)
 		}
-		if err := d.confirm(c, n); err != nil {
+		if err := d.confirm(c); err != nil {
 			return fmt.Errorf("confirm subscriptions: %w", err)
 		}
 		return nil

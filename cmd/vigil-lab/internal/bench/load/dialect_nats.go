@@ -73,7 +73,7 @@ func (d NATS) handshake(c *Conn, _ bool) error {
 	return d.awaitPong(c)
 }
 
-func (d NATS) confirm(c *Conn, _ int) error {
+func (d NATS) confirm(c *Conn) error {
 	if err := c.WriteString("PING\r\n"); err != nil {
 		return err
 	}
@@ -99,10 +99,6 @@ func (d NATS) awaitPong(c *Conn) error {
 		}
 	}
 }
-
-func (NATS) publishAck() (ask, reply string) { return "PING\r\n", "PONG\r\n" }
-
-func (NATS) disableReplies() string { return "" }
 
 func (NATS) Control(line []byte) (answer string, err error) {
 	switch text := strings.TrimRight(string(line), "\r\n"); {

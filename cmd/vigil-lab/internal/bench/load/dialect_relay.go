@@ -32,7 +32,7 @@ func (Relay) handshake(c *Conn, subscriber bool) error {
 	return NoEOF(err)
 }
 
-func (Relay) confirm(*Conn, int) error { return nil }
+func (Relay) confirm(*Conn) error { return nil }
 
 func (Relay) Control(line []byte) (answer string, err error) {
 	return "", fmt.Errorf("the relay sent %q", Clip(line))

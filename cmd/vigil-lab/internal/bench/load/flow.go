@@ -100,8 +100,8 @@ func (f Flow) numberedMessage(publisher, sequence int, payload []byte) Message {
 	return f.message(sequence%len(f.Subjects), payload)
 }
 
-// Subscriptions returns the SUB operations of a subscriber, and their number.
-func (f Flow) Subscriptions(d Dialect) ([]byte, int) {
+// Subscriptions returns the SUB operations of a subscriber.
+func (f Flow) Subscriptions(d Dialect) []byte {
 	patterns := f.patterns
 	if patterns == nil {
 		patterns = f.Subjects
@@ -110,7 +110,7 @@ func (f Flow) Subscriptions(d Dialect) ([]byte, int) {
 	for i, pattern := range patterns {
 		b = d.AppendSubscribe(b, pattern, f.queue, f.firstSID+i)
 	}
-	return b, len(patterns)
+	return b
 }
 
 // deliverySize returns the length of a delivery, in bytes.
@@ -166,12 +166,12 @@ func (f Flow) chunk(d Dialect) int {
 }
 
 // chunks returns the chunks that a publisher writes in a measured round, again and again. Without subscribers, each chunk
-// ends with a request for a confirmation, if the protocol has one.
+// ends with a PING, whose PONG confirms the chunk.
 func (f Flow) chunks(d Dialect) [][]byte {
 	n, payload := f.chunk(d), worker.Payload(f.size)
 	ask := ""
 	if f.subscribers == 0 {
-		ask, _ = d.publishAck()
+		ask = "PING\r\n"
 	}
 	var all [][]byte
 	for i := 0; i < len(f.Subjects); i += n {

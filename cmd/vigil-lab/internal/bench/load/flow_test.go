@@ -20,7 +20,7 @@ func TestFlows(t *testing.T) {
 		"subjects": ManySubjects(1000, 128), "wildcards": ManyWildcards(2000, 128), "queue": QueueFlow(), "headers": HeaderFlow(),
 	}
 	for name, f := range flows {
-		for _, d := range []Dialect{NATS{}, Redis{}, Relay{}} {
+		for _, d := range []Dialect{NATS{}, Relay{}} {
 			stride := f.deliverySize(d)
 			for i := range f.Subjects {
 				if n := len(d.AppendDelivery(nil, f.message(i, worker.Payload(f.size)))); n != stride {
@@ -75,8 +75,6 @@ func TestDialects(t *testing.T) {
 		{"HMSG", string(NATS{}.AppendDelivery(nil, headed)), "HMSG a.b 7 12 15\r\nNATS/1.0\r\n\r\nxyz\r\n"},
 		{"SUB", string(NATS{}.AppendSubscribe(nil, "a.*", "", 7)), "SUB a.* 7\r\n"},
 		{"SUB queue", string(NATS{}.AppendSubscribe(nil, "a.*", "q", 7)), "SUB a.* q 7\r\n"},
-		{"PUBLISH", string(Redis{}.AppendPublish(nil, plain)), "*3\r\n$7\r\nPUBLISH\r\n$3\r\na.b\r\n$3\r\nxyz\r\n"},
-		{"message", string(Redis{}.AppendDelivery(nil, plain)), "*3\r\n$7\r\nmessage\r\n$3\r\na.b\r\n$3\r\nxyz\r\n"},
 		{"relay", string(Relay{}.AppendDelivery(nil, plain)), "PUB a.b 3\r\nxyz\r\n"},
 	} {
 		if tc.got != tc.want {

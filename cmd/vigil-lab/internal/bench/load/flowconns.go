@@ -26,14 +26,14 @@ type flowConns struct {
 var ErrEnded = errors.New("the round has ended")
 
 // connect opens the connections and subscribes. The caller must call closeAll, even after an error.
-func (f Flow) connect(ctx context.Context, d Dialect, addr string, maxUndelivered int64) (*flowConns, error) {
+func (f Flow) connect(ctx context.Context, d Dialect, addr string) (*flowConns, error) {
 	p := &flowConns{flow: f, dialect: d}
-	p.window = newWindow(max(f.subscribers, 1), f.queue != "", maxUndelivered)
+	p.window = newWindow(max(f.subscribers, 1), f.queue != "", f.maxUndelivered(d))
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	// If the flow is cancelled, this call wakes publishers that wait for the window. The AfterFunc below closes the
 	// connections, which ends reads and writes.
 	context.AfterFunc(p.ctx, p.window.stop)
-	subscriptions, n := f.Subscriptions(d)
+	subscriptions := f.Subscriptions(d)
 	for i := range f.subscribers + f.publishers {
 		subscriber := i < f.subscribers
 		c, err := Dial(ctx, d, addr, subscriber)
@@ -42,14 +42,10 @@ func (f Flow) connect(ctx context.Context, d Dialect, addr string, maxUndelivere
 		}
 		p.conns = append(p.conns, c)
 		context.AfterFunc(p.ctx, func() { _ = c.Close() })
-		switch {
-		case subscriber:
-			err = c.Subscribe(d, subscriptions, n)
-		case f.subscribers > 0:
-			err = c.WriteString(d.disableReplies())
-		}
-		if err != nil {
-			return p, err
+		if subscriber {
+			if err := c.Subscribe(d, subscriptions); err != nil {
+				return p, err
+			}
 		}
 	}
 	return p, nil
@@ -67,11 +63,7 @@ func (p *flowConns) receive(check func(subscriber int) (Checker, error)) error {
 		case i < p.flow.subscribers:
 			ck, err = check(i)
 		case p.flow.subscribers == 0:
-			ask, reply := p.dialect.publishAck()
-			ck = &ackCounter{reply: []byte(reply)}
-			if ask != "" {
-				each = int64(p.flow.chunk(p.dialect))
-			}
+			ck, each = &ackCounter{reply: []byte("PONG\r\n")}, int64(p.flow.chunk(p.dialect))
 		default:
 			ck = &ackCounter{}
 		}

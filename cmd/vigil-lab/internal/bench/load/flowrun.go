@@ -19,7 +19,7 @@ func (f Flow) Run(ctx context.Context, d Dialect, addr string, stall time.Durati
 	if err != nil {
 		return err
 	}
-	p, err := f.connect(ctx, d, addr, f.maxUndelivered(d))
+	p, err := f.connect(ctx, d, addr)
 	defer p.closeAll()
 	if err != nil {
 		return err

@@ -24,15 +24,8 @@ type Dialect interface {
 	AppendSubscribe(b []byte, subject, queue string, sid int) []byte
 	// handshake makes a new connection ready for operations. subscriber is true if it will subscribe.
 	handshake(c *Conn, subscriber bool) error
-	// confirm waits until n subscriptions that were written to c are in effect.
-	confirm(c *Conn, n int) error
-	// publishAck returns how a publisher finds out that the broker has handled its messages, in scenarios without
-	// subscribers. The publisher writes ask after each chunk, and the broker answers with reply: PING and PONG in NATS. If
-	// ask is empty, the broker sends reply after each message.
-	publishAck() (ask, reply string)
-	// disableReplies returns the operation that turns off replies to a publisher. It is empty if the protocol has no
-	// such replies.
-	disableReplies() string
+	// confirm waits until the subscriptions that were written to c are in effect.
+	confirm(c *Conn) error
 	// Control handles a line that is not a delivery, and returns the answer for the broker.
 	Control(line []byte) (answer string, err error)
 }

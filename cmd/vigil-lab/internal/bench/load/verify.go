@@ -21,7 +21,7 @@ func (f Flow) Verify(ctx context.Context, d Dialect, addr string, stall time.Dur
 	// At least one message for every subject.
 	chunks = max(chunks, (len(f.Subjects)+n-1)/n)
 	order := newOrderChecker(f.subscribers, f.publishers, chunks*n, f.queue != "")
-	p, err := f.connect(ctx, d, addr, f.maxUndelivered(d))
+	p, err := f.connect(ctx, d, addr)
 	defer p.closeAll()
 	if err != nil {
 		return err
