@@ -33,9 +33,6 @@ func TestMoveWithDelay(t *testing.T) {
 	}
 	t.Run("no permission to purge", g.testNoPurge)
 	t.Run("no permission to purge in a resumed switch", g.testNoPurgeResumed)
-	t.Run("an old mirror denies purges", g.testOldMirror)
-	t.Run("an old move without its mark", g.testOldMove)
-	t.Run("an old switch of an empty stream", g.testOldEmptySwitch)
 	t.Run("the cluster has lost the messages", g.testLostInCluster)
 	t.Run("the broker's copy is deleted", g.testCopyDeleted)
 	t.Run("an outdated list of consumers", g.testOutdatedList)
@@ -145,15 +142,15 @@ func (g *growth) testNoPurge(t *testing.T) {
 	}
 }
 
-// beginOldMove creates the mirror as commit d2d0c6e4 does, and returns the configuration of its switch.
-func (g *growth) beginOldMove(t *testing.T, origin jetstream.Stream) (switched jetstream.StreamConfig) {
+// beginMove creates the mirror as a move does, and returns the configuration of its switch.
+func (g *growth) beginMove(t *testing.T, origin jetstream.Stream) (switched jetstream.StreamConfig) {
 	t.Helper()
 	info, err := origin.Info(t.Context())
 	testenv.Must(t, err)
 	switched = info.Config
 	switched.Replicas, switched.FirstSeq = 3, 0
-	switched.Metadata = map[string]string{"vigil.move.origin": info.Created.UTC().Format(time.RFC3339Nano)}
 	config := switched
+	config.Metadata = map[string]string{"vigil.move.origin": info.Created.UTC().Format(time.RFC3339Nano)}
 	config.Subjects, config.Mirror = nil, &jetstream.StreamSource{Name: config.Name, Domain: "vigil"}
 	mirror, err := g.cluster.CreateStream(t.Context(), config)
 	testenv.Must(t, err)
@@ -164,15 +161,17 @@ func (g *growth) beginOldMove(t *testing.T, origin jetstream.Stream) (switched j
 	return switched
 }
 
-// closeAsOldMove takes the subjects from a stream as commit d2d0c6e4 does, and returns its new configuration.
-func (g *growth) closeAsOldMove(t *testing.T, origin jetstream.Stream) (closed jetstream.StreamConfig) {
+// closeOrigin takes the subjects from a stream as a move does.
+func (g *growth) closeOrigin(t *testing.T, origin jetstream.Stream) {
 	t.Helper()
-	closed = origin.CachedInfo().Config
+	closed := origin.CachedInfo().Config
 	before, err := json.Marshal(closed)
 	testenv.Must(t, err)
-	closed.Subjects, closed.Metadata = []string{"_VIGIL.moved." + closed.Name}, map[string]string{"vigil.move.config": string(before)}
+	target, err := g.cluster.Stream(t.Context(), closed.Name)
+	testenv.Must(t, err)
+	closed.Subjects = []string{"_VIGIL.moved." + closed.Name}
+	closed.Metadata = map[string]string{"vigil.move.config": string(before), "vigil.move.target": target.CachedInfo().Created.UTC().Format(time.RFC3339Nano)}
 	updateStream(t, g.broker, closed)
-	return closed
 }
 
 func updateStream(t *testing.T, js jetstream.JetStream, config jetstream.StreamConfig) {
@@ -183,69 +182,20 @@ func updateStream(t *testing.T, js jetstream.JetStream, config jetstream.StreamC
 
 func (g *growth) testNoPurgeResumed(t *testing.T) {
 	origin := g.addEmptied(t, jetstream.StreamConfig{Name: "RESUMED"})
-	g.beginOldMove(t, origin)
-	g.closeAsOldMove(t, origin)
+	g.beginMove(t, origin)
+	g.closeOrigin(t, origin)
 	g.checkRefused(t, origin, "permit", "--to-user", "careful")
-	g.closeAsOldMove(t, origin)
+	g.closeOrigin(t, origin)
 	g.move(t, "RESUMED")
 	g.awaitReplicas(t, "RESUMED", 10)
-}
-
-func (g *growth) testOldMirror(t *testing.T) {
-	origin := g.addEmptied(t, jetstream.StreamConfig{Name: "DENYING", DenyPurge: true})
-	g.beginOldMove(t, origin)
-	if out := g.checkRefused(t, origin, "delete the mirror"); strings.Contains(out, "switching") {
-		t.Error("the publishers had to wait")
-	}
-	g.closeAsOldMove(t, origin)
-	g.checkRefused(t, origin, "delete the mirror")
-	testenv.Must(t, g.cluster.DeleteStream(t.Context(), "DENYING"))
-	g.move(t, "DENYING")
-	g.awaitReplicas(t, "DENYING", 10)
-}
-
-// The command removes the mark from a move that it finishes. The user has removed it from one that was finished.
-func (g *growth) testOldMove(t *testing.T) {
-	for _, stream := range []string{"UNFINISHED", "FINISHED"} {
-		origin := g.addStream(t, jetstream.StreamConfig{Name: stream}, 3)
-		switched := g.beginOldMove(t, origin)
-		closed := g.closeAsOldMove(t, origin)
-		updateStream(t, g.cluster, switched)
-		switched.Metadata, closed.Sealed = nil, true
-		if stream == "FINISHED" {
-			updateStream(t, g.broker, closed)
-			updateStream(t, g.cluster, switched)
-		}
-		g.move(t, stream)
-		g.move(t, stream)
-		_, err := g.cluster.CreateStream(t.Context(), switched)
-		testenv.Must(t, err)
-	}
-}
-
-func (g *growth) testOldEmptySwitch(t *testing.T) {
-	origin := g.addEmptied(t, jetstream.StreamConfig{Name: "UNSURE"})
-	switched := g.beginOldMove(t, origin)
-	g.closeAsOldMove(t, origin)
-	updateStream(t, g.cluster, switched)
-	rig.CheckOneLine(t, g.startMove(t, "UNSURE"), 1, "nats stream purge UNSURE --seq 11")
-
-	moved, err := g.cluster.Stream(t.Context(), "UNSURE")
-	testenv.Must(t, err)
-	testenv.Must(t, moved.Purge(t.Context(), jetstream.WithPurgeSequence(11)))
-	_, err = g.cluster.Publish(t.Context(), "UNSURE.new", nil)
-	testenv.Must(t, err)
-	g.move(t, "UNSURE")
-	g.awaitReplicas(t, "UNSURE", 11)
 }
 
 // A stream in memory is empty after a restart of the whole cluster.
 func (g *growth) testLostInCluster(t *testing.T) {
 	origin := g.addStream(t, jetstream.StreamConfig{Name: "FORGOTTEN"}, 3)
-	g.closeAsOldMove(t, origin)
-	mark := map[string]string{"vigil.move.origin": origin.CachedInfo().Created.UTC().Format(time.RFC3339Nano)}
-	_, err := g.cluster.CreateStream(t.Context(), jetstream.StreamConfig{Name: "FORGOTTEN", Metadata: mark})
+	_, err := g.cluster.CreateStream(t.Context(), jetstream.StreamConfig{Name: "FORGOTTEN"})
 	testenv.Must(t, err)
+	g.closeOrigin(t, origin)
 	for range 4 { // new messages take the sequences of the lost ones
 		rig.CheckOneLine(t, g.startMove(t, "FORGOTTEN"), 1, "keep the broker's copy")
 		_, err = g.cluster.Publish(t.Context(), "FORGOTTEN", nil)
@@ -307,8 +257,8 @@ func (g *growth) testOutdatedList(t *testing.T) {
 // An earlier run has switched the stream, but an answer still shows a mirror that differs from the origin.
 func (g *growth) testOutdatedMirror(t *testing.T) {
 	origin := g.addStream(t, jetstream.StreamConfig{Name: "LAGGING"}, 3)
-	switched := g.beginOldMove(t, origin)
-	g.closeAsOldMove(t, origin)
+	switched := g.beginMove(t, origin)
+	g.closeOrigin(t, origin)
 	o := g.freezeAnswer(t, "$JS.API.STREAM.INFO.LAGGING")
 	updateStream(t, g.cluster, switched)
 	testenv.Must(t, origin.DeleteMsg(t.Context(), 2))

@@ -22,7 +22,7 @@ func (c *peerConn) said() []string {
 }
 
 func mutualBubble(t *testing.T, test func(r *rig)) {
-	bubbleOf(t, Config{NoStandby: true}, func(p *peer) { p.info.ReportsSilence, p.info.ServerID, p.info.ClientID = true, "NVIGIL", 7 }, test)
+	bubbleOf(t, Config{NoStandby: true}, func(p *peer) { p.info.GitCommit, p.info.ServerID, p.info.ClientID = wire.VigilMark, "NVIGIL", 7 }, test)
 }
 
 func TestMutualIsNegotiated(t *testing.T) {
@@ -80,7 +80,7 @@ func TestBrokerReportsThatItReceivesNothing(t *testing.T) {
 // reports show no new fault. A later one does, even after a silence of an hour.
 func TestReportsAfterARecovery(t *testing.T) {
 	for silence, lenient := range map[time.Duration]time.Duration{5 * time.Second: 5*time.Second + liveness.MaxPongWait, time.Hour: 2 * time.Minute} {
-		bubbleOf(t, Config{}, func(p *peer) { p.info.ReportsSilence = true }, func(r *rig) {
+		bubbleOf(t, Config{}, func(p *peer) { p.info.GitCommit = wire.VigilMark }, func(r *rig) {
 			c, cutAt := r.peer.conn(0), time.Now()
 			report := func(d time.Duration) {
 				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
@@ -172,7 +172,7 @@ func TestDirectionOfACutIsReported(t *testing.T) {
 			}
 			prepare := func(p *peer) {
 				p.script = answer
-				p.info.ReportsSilence, p.info.ServerID, p.info.ClientID = true, "NVIGIL", 7
+				p.info.GitCommit, p.info.ServerID, p.info.ClientID = wire.VigilMark, "NVIGIL", 7
 			}
 			bubbleOf(t, Config{NoStandby: true}, prepare, func(r *rig) {
 				time.Sleep(time.Minute)
@@ -199,7 +199,7 @@ func TestDirectionOfACutIsReported(t *testing.T) {
 // however often.
 func TestImpossibleReportsOfTheBroker(t *testing.T) {
 	for _, ago := range []string{"-1", "-9223372036854775808", "9223372036854775807", "null"} {
-		word := `INFO {"headers":true,"mutual":true,"was_heard_ms":` + ago + "}\r\n"
+		word := `INFO {"headers":true,"git_commit":"vigil","was_heard_ms":` + ago + "}\r\n"
 		prepare := func(p *peer) {
 			p.script = func(c *peerConn) {
 				c.send(word)

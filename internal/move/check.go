@@ -124,11 +124,5 @@ func (m *mover) checkSwitched(ctx context.Context) (err error) {
 		return fmt.Errorf("the cluster's stream lacks messages up to sequence %d; keep the broker's copy, check the cluster's /healthz, and run the command again. "+
 			"If the cluster has lost them: %s", newest, mergeAdvice)
 	}
-	err = checkOldSequence(m.origin, m.target)
-	mayBeIntact := state.FirstKept() >= m.origin.State.FirstKept()
-	if err != nil && m.phase == Done && mayBeIntact {
-		m.printf("warning: %v", err)
-		return nil
-	}
-	return err
+	return nil
 }

@@ -279,23 +279,6 @@ func (m *mover) report(ctx context.Context) error {
 	if strings.HasPrefix(m.name, "KV_") || strings.HasPrefix(m.name, "OBJ_") {
 		m.printf("warning: connect the clients of this bucket to the cluster now; in the broker, they get errors")
 	}
-	if err := m.unmark(ctx); err != nil {
-		m.printf("warning: remove the metadata %s from the cluster's stream, or programs cannot create it at their start: %v", originKey, err)
-	}
 	m.printf("moved; the broker keeps a sealed copy up to sequence %d, which you can delete", m.origin.State.LastSeq)
 	return nil
-}
-
-// unmark removes originKey if an older build has switched the stream.
-func (m *mover) unmark(ctx context.Context) error {
-	if m.phase < Switched || !m.target.isMarked() {
-		return nil
-	}
-	target, err := m.cluster.stream(ctx, m.name)
-	if err != nil {
-		return err
-	}
-	delete(target.Config.Metadata, originKey)
-	target.Config.all["metadata"] = target.Config.Metadata
-	return m.cluster.call(ctx, "STREAM.UPDATE."+m.name, target.Config.all, nil)
 }

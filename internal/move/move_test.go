@@ -176,29 +176,6 @@ func TestCopiesOf(t *testing.T) {
 	}
 }
 
-func TestStreamWithoutMarkContinues(t *testing.T) {
-	sealedAt := time.Now()
-	origin := parseStream(t, closedOrigin+`,"sealed":true`)
-	origin.State = jsapi.StreamState{Messages: 10, FirstSeq: 1, LastSeq: 10, LastTime: sealedAt}
-	for _, tc := range []struct {
-		name        string
-		first, last uint64
-		firstAt     time.Duration
-		want        bool
-	}{
-		{"the moved messages", 1, 12, -time.Hour, true},
-		{"only later sequences", 11, 12, time.Hour, true},
-		{"too few messages", 1, 9, -time.Hour, false},
-		{"new messages with the same sequences", 1, 12, time.Hour, false},
-	} {
-		target := parseStream(t, "")
-		target.State = jsapi.StreamState{Messages: tc.last - tc.first + 1, FirstSeq: tc.first, LastSeq: tc.last, FirstTime: sealedAt.Add(tc.firstAt)}
-		if got := target.continues(origin); got != tc.want {
-			t.Errorf("%s: got %v", tc.name, got)
-		}
-	}
-}
-
 func TestSpaceInAccount(t *testing.T) {
 	for _, tc := range []struct {
 		account, storage string
@@ -230,15 +207,5 @@ func TestSpaceInAccount(t *testing.T) {
 		if fit != tc.want {
 			t.Errorf("%+v: %d streams fit", tc, fit)
 		}
-	}
-}
-
-// The advice to purge is for messages that count from 1, never for the moved ones.
-func TestOriginIsEmptiedAfterAnOldSwitch(t *testing.T) {
-	origin, target := parseStream(t, closedOrigin), parseStream(t, ownTarget+`,"num_replicas":3`)
-	origin.State = jsapi.StreamState{FirstSeq: 11, LastSeq: 10, LastTime: time.Now()}
-	for firstAt, want := range map[time.Duration]string{-time.Hour: "", time.Hour: "nats stream purge"} {
-		target.State = jsapi.StreamState{Messages: 10, FirstSeq: 1, LastSeq: 10, FirstTime: origin.State.LastTime.Add(firstAt)}
-		checkMoveError(t, firstAt.String(), checkOldSequence(origin, target), want)
 	}
 }

@@ -27,7 +27,7 @@ const (
 // means no stream. It returns an error if the streams are in no phase of a move. Unless target.isTargetOf(origin), the
 // caller must check that the leaf connection joins the two accounts.
 func PhaseOf(origin, target *Stream) (Phase, error) {
-	isOwn := origin != nil && target != nil && (target.isTargetOf(origin) || target.continues(origin))
+	isOwn := origin != nil && target != nil && target.isTargetOf(origin)
 	switch {
 	case origin == nil && target != nil && target.Config.Mirror == nil:
 		return Done, nil

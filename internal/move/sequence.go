@@ -2,7 +2,6 @@ package move
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"vigil/internal/jsapi"
@@ -42,27 +41,9 @@ func (m *mover) shareSequence(ctx context.Context, mirror *jsapi.StreamState) er
 // purge sends a request to purge the mirror. Its error has the remedy.
 func (m *mover) purge(ctx context.Context, request fields) error {
 	const reason = "the replicas of an empty stream get its sequence by a purge"
-	if m.target.Config.all["deny_purge"] == true {
-		return errors.New(reason + ", but the mirror has deny_purge; check that it is still empty, delete the mirror in the cluster")
-	}
 	err := m.cluster.call(ctx, "STREAM.PURGE."+m.name, request, nil)
 	if err != nil {
 		return fmt.Errorf("%s: %w; check that the cluster answers and permits it", reason, err)
 	}
 	return nil
-}
-
-// checkOldSequence returns an error if a build without this purge has switched an empty stream, and no later message has
-// given the replicas its sequence. The command must not purge then: a replica may have new messages that count from 1.
-func checkOldSequence(origin, target *Stream) error {
-	next := origin.State.FirstKept()
-	lacksPurge := origin.Config.Metadata[targetKey] == "" && origin.State.Messages == 0 && next > 1 && target.Config.Replicas > 1
-	hasContinued := target.State.LastSeq >= next && target.State.FirstKept() >= next
-	if !lacksPurge || hasContinued || target.hasMessagesOf(origin) { // the origin may have become empty after the switch
-		return nil
-	}
-	return fmt.Errorf("an older build has switched this empty stream, so its replicas may count from 1. Stop its publishers, and save each message "+
-		"that a replica has below sequence %d. Then run 'nats stream purge %s --seq %[1]d' in the cluster, "+
-		"publish the saved messages or a new one, and run the command again. "+
-		"Vigil's docs/reference/upgrading.md#repair-a-stream-that-was-moved-while-empty has the steps", next, origin.Config.Name)
 }

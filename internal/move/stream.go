@@ -17,7 +17,6 @@ import (
 const (
 	// originKey is the mark of the mirror. It identifies the origin, so that a move never changes another stream with the
 	// same name. The switch removes it: the cluster would refuse a program that creates its stream at each start.
-	// Builds up to d2d0c6e4 leave it there, and set no targetKey.
 	originKey = "vigil.move.origin"
 	// targetKey is in an origin that has given up its subjects. It identifies the cluster's stream without the mark.
 	targetKey = "vigil.move.target"
@@ -91,20 +90,6 @@ func (s *Stream) closed() bool { return s.Config.Metadata[configKey] != "" }
 // isTargetOf reports whether the metadata shows that a move of origin has created s.
 func (s *Stream) isTargetOf(origin *Stream) bool {
 	return s.Config.Metadata[originKey] == origin.id() || origin.Config.Metadata[targetKey] == s.id()
-}
-
-// continues is like isTargetOf for a switch without targetKey, if the mark was removed since. It compares the messages.
-func (s *Stream) continues(origin *Stream) bool {
-	if !origin.closed() || origin.Config.Metadata[targetKey] != "" || s.isMarked() || s.Config.Mirror != nil {
-		return false
-	}
-	hasRemovedThem := origin.Config.Sealed && s.State.FirstKept() > origin.newest()
-	return s.State.LastSeq >= origin.newest() && (s.hasMessagesOf(origin) || hasRemovedThem)
-}
-
-// hasMessagesOf reports whether s begins with a message from before the switch. A mirror keeps the times.
-func (s *Stream) hasMessagesOf(origin *Stream) bool {
-	return s.State.Messages > 0 && !s.State.FirstTime.After(origin.State.LastTime)
 }
 
 func (s *Stream) isMarked() bool { return s.Config.Metadata[originKey] != "" }

@@ -24,7 +24,7 @@ func (m *mover) switchSubjects(ctx context.Context) error {
 	earlierRun := m.phase == Switching
 	m.printf("switching %s; publishers wait", strings.Join(m.config.Subjects, ", "))
 	start := time.Now()
-	err := m.closeOrigin(ctx) // an earlier run may have set no targetKey
+	err := m.closeOrigin(ctx)
 	switch {
 	case err != nil && earlierRun:
 		return stillClosed(err)

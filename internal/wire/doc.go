@@ -35,9 +35,8 @@
 //
 // With this extension, Vigil's broker and Vigil's clients tell each other when they last received data.
 // So a client can distinguish a connection that works in only one direction from a broker that is gone.
-// RFC 5880 uses the same idea. The broker offers it with [VigilMark] in INFO, or an older one with the
-// field mutual. The client accepts it with mutual_ms in CONNECT. If both ends support the extension, it
-// adds the following:
+// RFC 5880 uses the same idea. The broker offers it with [VigilMark] in INFO. The client accepts it with
+// mutual_ms in CONNECT. If both ends support the extension, it adds the following:
 //
 //   - A PING may contain how many milliseconds ago its sender last received data: "PING 2310". See
 //     [AppendPing] and [ParsePing].

@@ -54,8 +54,8 @@ type InfoLine struct {
 	IsSystemAccount bool   `json:"acc_is_sys,omitempty"`
 
 	// ReportsSilence is set if the broker supports the extension "Silence reports" of the package documentation.
-	// ParseInfo sets it for Vigil's broker. Only older versions of that broker send the key.
-	ReportsSilence bool `json:"mutual,omitempty"`
+	// ParseInfo sets it for Vigil's broker.
+	ReportsSilence bool `json:"-"`
 	// ReplacedSilence is the response to ConnectLine.Replaces: how many milliseconds ago the broker last received
 	// data on the lost connection. It is nil if the broker does not know that connection.
 	ReplacedSilence *int64 `json:"was_heard_ms,omitempty"`
@@ -78,7 +78,7 @@ func ParseInfo(arg []byte) (*InfoLine, error) {
 	if err := json.Unmarshal(arg, info); err != nil {
 		return nil, fmt.Errorf("wire: INFO: %w", err)
 	}
-	info.ReportsSilence = info.ReportsSilence || info.GitCommit == VigilMark
+	info.ReportsSilence = info.GitCommit == VigilMark
 	return info, nil
 }
 

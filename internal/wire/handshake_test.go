@@ -101,7 +101,6 @@ func TestMerge(t *testing.T) {
 func TestParseInfoRecognizesVigil(t *testing.T) {
 	for text, want := range map[string]bool{
 		`{"git_commit":"vigil"}`:                         true,
-		`{"mutual":true}`:                                true,
 		`{"git_commit":"1a2b3c4","server_name":"vigil"}`: false,
 	} {
 		info, err := ParseInfo([]byte(text))
