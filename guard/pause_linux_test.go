@@ -19,10 +19,10 @@ import (
 
 // These tests need the kernel's acknowledgements, so they run in real time.
 
-type dialCounter struct{ atomic.Int64 }
+type dialClock struct{ last atomic.Pointer[time.Time] }
 
-func (d *dialCounter) Dial(network, address string) (net.Conn, error) {
-	d.Add(1)
+func (d *dialClock) Dial(network, address string) (net.Conn, error) {
+	d.last.Store(new(time.Now()))
 	return net.Dial(network, address)
 }
 
@@ -35,7 +35,7 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startBroker(t, natstest.Config{Config: brokertest.Config{TLS: hasTLS}})
-			var dials dialCounter
+			var dials dialClock
 			options := []nats.Option{nats.SetCustomDialer(&dials)}
 			if hasTLS {
 				options = append(options, trusting(b))
@@ -44,7 +44,6 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 			sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 			testenv.Must(t, nc.FlushTimeout(patience))
 			b.Freeze(t)
-			dials.Store(0)
 			lost := r.awaitNow(connection.EventLost)
 			const count = 200
 			go func() { // ends at the latest when nc is closed
@@ -52,10 +51,15 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 					_ = nc.Publish("orders", make([]byte, 64<<10)) // the count below finds a failure
 				}
 			}()
-			time.Sleep(lines.MaxSearch + time.Second) // the length of the fault
-			if got, limit := dials.Load(), 1+int64(time.Since(lost.At)/lines.MaxSearch); got > limit {
-				t.Errorf("%d attempts, want at most %d", got, limit)
+			// A dial that a busy machine delays is rightly repeated, so package search counts the attempts in virtual time.
+			isAlone := testenv.PollFor(50*time.Second, func() bool { // the blocked write times out after a minute
+				last := *dials.last.Load()
+				return last.After(lost.At) && time.Since(last) > 8*time.Second // twice the slow pace
+			})
+			if !isAlone {
+				t.Error("each attempt is soon followed by another")
 			}
+			time.Sleep(time.Until(lost.At.Add(lines.MaxSearch + time.Second))) // the least length of the fault
 			b.Thaw(t)
 			for range count {
 				testenv.MustGet[*nats.Msg](t)(sub.NextMsg(patience))
