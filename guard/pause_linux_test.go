@@ -19,11 +19,36 @@ import (
 
 // These tests need the kernel's acknowledgements, so they run in real time.
 
-type dialClock struct{ last atomic.Pointer[time.Time] }
+type dialLog struct {
+	count atomic.Int64
+	last  atomic.Pointer[time.Time]
+}
 
-func (d *dialClock) Dial(network, address string) (net.Conn, error) {
+func (d *dialLog) Dial(network, address string) (net.Conn, error) {
+	d.count.Add(1)
 	d.last.Store(new(time.Now()))
 	return net.Dial(network, address)
+}
+
+// checkOneAtATime watches the attempts that follow a loss, for longer than lines.MaxSearch.
+func (d *dialLog) checkOneAtATime(t *testing.T, lostAt time.Time) {
+	t.Helper()
+	wasAlone := false
+	polled, longestGap := lostAt, time.Duration(0)
+	testenv.PollFor(50*time.Second, func() bool { // a blocked write times out after a minute
+		now, last := time.Now(), *d.last.Load()
+		polled, longestGap = now, max(longestGap, now.Sub(polled))
+		wasAlone = wasAlone || last.After(lostAt) && now.Sub(last) > 8*time.Second // twice the slow pace
+		return wasAlone && now.Sub(lostAt) > lines.MaxSearch+time.Second
+	})
+	if !wasAlone {
+		t.Error("each attempt is soon followed by another")
+	}
+	got, limit := d.count.Load(), 1+int64(time.Since(lostAt)/lines.MaxSearch)
+	hasStalled := longestGap > 70*time.Millisecond // a dial that is late for this reason is rightly repeated
+	if got > limit && (!hasStalled || testenv.Long()) {
+		t.Errorf("%d attempts, want at most %d", got, limit)
+	}
 }
 
 // The program publishes more than the sockets and the reconnect buffer take. All of it arrives, and the server gets one
@@ -35,7 +60,7 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startBroker(t, natstest.Config{Config: brokertest.Config{TLS: hasTLS}})
-			var dials dialClock
+			var dials dialLog
 			options := []nats.Option{nats.SetCustomDialer(&dials)}
 			if hasTLS {
 				options = append(options, trusting(b))
@@ -44,6 +69,7 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 			sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 			testenv.Must(t, nc.FlushTimeout(patience))
 			b.Freeze(t)
+			dials.count.Store(0)
 			lost := r.awaitNow(connection.EventLost)
 			const count = 200
 			go func() { // ends at the latest when nc is closed
@@ -51,15 +77,7 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 					_ = nc.Publish("orders", make([]byte, 64<<10)) // the count below finds a failure
 				}
 			}()
-			// A dial that a busy machine delays is rightly repeated, so package search counts the attempts in virtual time.
-			isAlone := testenv.PollFor(50*time.Second, func() bool { // the blocked write times out after a minute
-				last := *dials.last.Load()
-				return last.After(lost.At) && time.Since(last) > 8*time.Second // twice the slow pace
-			})
-			if !isAlone {
-				t.Error("each attempt is soon followed by another")
-			}
-			time.Sleep(time.Until(lost.At.Add(lines.MaxSearch + time.Second))) // the least length of the fault
+			dials.checkOneAtATime(t, lost.At)
 			b.Thaw(t)
 			for range count {
 				testenv.MustGet[*nats.Msg](t)(sub.NextMsg(patience))
