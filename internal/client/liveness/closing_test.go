@@ -67,3 +67,27 @@ func TestNoSocketStaysForAnUnreachableServer(t *testing.T) {
 		}
 	}
 }
+
+func TestMessagesAfterAPingAwaitTheNetwork(t *testing.T) {
+	now := time.Unix(100, 0)
+	reachable := connection.TCPEvidence{Known: true}
+	silent := connection.TCPEvidence{Known: true, Unacked: 1, Backoff: 3, Retransmits: 3}
+	gone := &connection.Loss{Cause: connection.CauseHostGone, TCP: silent}
+	frozen := &connection.Loss{Cause: connection.CauseFrozen, TCP: reachable}
+	for name, tt := range map[string]struct {
+		state Closing
+		want  bool
+	}{
+		"cut off":            {Closing{TCP: silent, Stale: gone, HasUnconfirmed: true}, true},
+		"not stale yet":      {Closing{TCP: silent, Asked: now, HasUnconfirmed: true}, true},
+		"no PING":            {Closing{TCP: silent, HasUnconfirmed: true}, false},
+		"no messages":        {Closing{TCP: silent, Stale: gone}, false},
+		"messages to resend": {Closing{TCP: silent, Stale: gone, HasUnconfirmed: true, MayResend: true}, false},
+		"paused":             {Closing{TCP: reachable, Stale: frozen, HasUnconfirmed: true}, false},
+		"no TCP_INFO":        {Closing{Stale: gone, HasUnconfirmed: true}, false},
+	} {
+		if got := tt.state.awaitsNetwork(now); got != tt.want {
+			t.Errorf("%s: %t, want %t", name, got, tt.want)
+		}
+	}
+}
