@@ -22,6 +22,7 @@ func (d *discardStream) TryWrite(p []byte) (int, error) {
 }
 func (d *discardStream) CallWritable(bool)              {}
 func (d *discardStream) Interrupt()                     {}
+func (d *discardStream) EndAfterInput()                 {}
 func (d *discardStream) TLSState() *tls.ConnectionState { return nil }
 func (d *discardStream) Drain(time.Time, int64)         {}
 func (d *discardStream) CloseWrite() error              { return nil }

@@ -68,7 +68,7 @@ func (c *hubConn) handleControl(header ws.Header, r io.Reader) error {
 	}
 	switch header.OpCode {
 	case ws.OpPing:
-		return c.writeFrame(ws.OpPong, payload)
+		_ = c.writeFrame(ws.OpPong, payload) // the hub may have left, and its last messages must still be read
 	case ws.OpClose:
 		_, reason := ws.ParseCloseFrameData(payload)
 		return fmt.Errorf("websocket: the hub has closed the connection: %q", reason)

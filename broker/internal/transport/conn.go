@@ -19,6 +19,9 @@ type Conn interface {
 	// Interrupt ends the reading with os.ErrDeadlineExceeded. The owner gets no more data, not even from a read in
 	// progress: a client whose login was revoked must not publish again. Interrupt does not end Drain.
 	Interrupt()
+	// EndAfterInput is called after a failed write. The owner still gets the data that has arrived. Then the reading ends
+	// with an error, even if the client keeps its side open.
+	EndAfterInput()
 	// Drain reads and discards data until the client has closed its side, until the
 	// deadline, or until it has read more than maxBytes. It is called after the last regular read. Close ends it.
 	Drain(until time.Time, maxBytes int64)

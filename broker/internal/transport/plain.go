@@ -26,6 +26,9 @@ type Plain struct {
 	interrupt sync.Once
 	// interrupted is set by Interrupt. A read that has just begun can miss the new deadline.
 	interrupted atomic.Bool
+	// closed is closed by the first call of Close.
+	closed    chan struct{}
+	closeOnce sync.Once
 }
 
 // NewPlain returns the connection of owner. If mayUseTLS is set, the caller must call Negotiate.
@@ -33,7 +36,7 @@ func NewPlain(conn net.Conn, owner Owner, mayUseTLS bool) *Plain {
 	if mayUseTLS {
 		conn = &securableConn{Conn: conn}
 	}
-	return &Plain{conn: conn, owner: owner}
+	return &Plain{conn: conn, owner: owner, closed: make(chan struct{})}
 }
 
 // MayUseTLS returns the argument of NewPlain.
@@ -105,7 +108,24 @@ func (t *Plain) Interrupt() {
 	t.interrupt.Do(func() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) })
 }
 
+// lastInputFor limits the reading after a failed write. A broken socket ends its input by itself, but another net.Conn
+// may not. The time suffices for a full receive buffer, even if slow subscribers delay each read.
+const lastInputFor = 5 * time.Second
+
+// EndAfterInput closes the connection after lastInputFor, because a net.Conn does not show whether data is left.
+func (t *Plain) EndAfterInput() {
+	// The client owns this goroutine. It ends with the connection, and Shutdown waits for it.
+	t.owner.Go(func() {
+		select {
+		case <-t.closed:
+		case <-time.After(lastInputFor):
+			_ = t.Close()
+		}
+	})
+}
+
 func (t *Plain) Close() error {
+	t.closeOnce.Do(func() { close(t.closed) })
 	explain(t.conn, t.owner)
 	return t.conn.Close()
 }
