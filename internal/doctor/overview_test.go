@@ -98,6 +98,17 @@ func TestOverviewOfASilentClient(t *testing.T) {
 	}
 }
 
+// Vigil's broker sends a silent publisher no PING for 2 minutes. That is no fault, and no sign of life.
+func TestOverviewOfAPublisherWithoutPings(t *testing.T) {
+	for silence, want := range map[time.Duration]string{10 * time.Second: alive, time.Minute: quiet} {
+		snapshot := manyClients(noon, 1, func(_ int, c *Client) { c.Subs, c.Active = nil, noon.Add(-silence) })
+		o := NewSurvey(snapshot, nil).Overview("", 1)
+		if o.Clients[0].State != want || o.Status != Note || len(o.Unseen) > 0 {
+			t.Errorf("after %v: %s, %v, unseen %q; want %s and no fault", silence, o.Clients[0].State, o.Status, o.Unseen, want)
+		}
+	}
+}
+
 // manyClients returns a snapshot of a broker with n clients. change can modify each of them.
 func manyClients(now time.Time, n int, change func(i int, c *Client)) *Snapshot {
 	server := Server{ID: "S", Now: now, Vigil: true}

@@ -203,6 +203,32 @@ func TestSilentPublisherIsKept(t *testing.T) {
 	})
 }
 
+// A publisher may have ended during an outage. Its kernel would answer a PING with a reset, and discard the messages that it
+// still has. So the PING comes as late as at nats-server, unless the client has a subscription.
+func TestSilentPublisherGetsALatePing(t *testing.T) {
+	bubble(t, broker.Config{}, func(t *testing.T, n *memnet.Network) {
+		c := dialMem(t, n)
+		defer c.Conn.Close()
+		c.ready(quiet)
+		c.pinged(time.Minute) // the PING after the login
+		for _, step := range []struct {
+			sent string
+			want time.Duration
+		}{
+			{"PUB a 0\r\n\r\n", 130 * time.Second},
+			{"SUB a 1\r\n", 10 * time.Second},
+			{"UNSUB 1\r\n", 130 * time.Second},
+		} {
+			c.write("PONG\r\n" + step.sent)
+			after, _ := c.pinged(time.Hour)
+			if after.Truncate(time.Second) != step.want {
+				t.Errorf("a PING %v after %q, want %v", after, step.sent, step.want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 // Clients stay connected if they answer PINGs, or if they send other data and never
 // answer.
 func TestLivingClientsAreKept(t *testing.T) {
