@@ -120,6 +120,12 @@ func (h *Host) Dropped() (packets uint64, err error) {
 	return packets, nil
 }
 
+// Inside runs f in the host's network namespace. A socket that f opens stays there, so this process can listen on the host,
+// or reach its loopback address during a fault. f must use IP addresses, because package net dials names on other goroutines.
+func (h *Host) Inside(f func() error) error {
+	return h.do("enter the namespace", func() error { return inNamespace(h.ns, f) })
+}
+
 // Kill kills all processes on the host and waits until they have been reaped. Their peers get a FIN
 // or RST, unless packets from the host are dropped.
 func (h *Host) Kill() {

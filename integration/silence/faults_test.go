@@ -1,0 +1,81 @@
+package silence_test
+
+import "time"
+
+const second = time.Second
+
+// outage is a fault. Its steps begin at the time 0, and its last step ends it.
+type outage struct {
+	name         string
+	steps        []step
+	only         networkKind
+	isOnlyDirect bool
+
+	serverPings time.Duration // nats-server closes a silent connection after three such times; 0 is its default
+	hasStandby  bool          // the clients also know the address of a second server, which the steps start
+	hasNAT      bool
+
+	// Vigil promises more than nats.go here, so the twin is no measure.
+	backWithin  time.Duration // all messages arrive again so soon after the end, on a direct path
+	reportsWait bool          // on hosts, a client on a direct path reports that it waits for TCP's next attempt
+}
+
+type step struct {
+	at time.Duration
+	do func(*stage)
+}
+
+func (f *outage) length() time.Duration { return f.steps[len(f.steps)-1].at }
+
+// After a cut, TCP tries again at 13 to 16 s, at 26 to 32 s, and at 52 to 63 s. A cut ends between these times. Otherwise one
+// connection could get through just after the end, and its twin only with its next attempt.
+var (
+	hang = &outage{name: "hang", steps: []step{
+		{0, (*stage).hang}, {35 * second, (*stage).thaw},
+	}}
+	cut = &outage{name: "cut", reportsWait: true, steps: []step{
+		{0, (*stage).cut}, {35 * second, (*stage).heal},
+	}}
+	noRoute = &outage{name: "no-route", steps: []step{
+		{0, (*stage).removeRoute}, {35 * second, (*stage).restoreRoute},
+	}}
+	serverCloses = &outage{name: "server-closes-in-a-cut", serverPings: 5 * second, steps: []step{
+		{0, (*stage).cut}, {35 * second, (*stage).heal},
+	}}
+	secondCut = &outage{name: "second-cut", steps: []step{
+		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).cut}, {35 * second, (*stage).heal},
+	}}
+	secondCutNoRoute = &outage{name: "second-cut-no-route", steps: []step{
+		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).removeRoute}, {44 * second, (*stage).restoreRoute},
+	}}
+	diesInHang = &outage{name: "dies-in-a-hang", backWithin: 15 * second, steps: []step{
+		{0, (*stage).hang}, {17 * second, (*stage).powerOff}, {20 * second, (*stage).powerOn},
+	}}
+	diesInCut = &outage{name: "dies-in-a-cut", backWithin: 15 * second, steps: []step{
+		{0, (*stage).cut}, {17 * second, (*stage).powerOff}, {20 * second, (*stage).powerOn},
+	}}
+	diesAfterCut = &outage{name: "dies-after-a-cut", isOnlyDirect: true, hasStandby: true, backWithin: 20 * second, steps: []step{
+		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).powerOff}, {23 * second, (*stage).startStandby},
+	}}
+
+	// nats.go itself closes a connection after 4 to 6 minutes without a PONG.
+	longHang = &outage{name: "long-hang", only: inMemory, isOnlyDirect: true, steps: []step{
+		{0, (*stage).hang}, {230 * second, (*stage).thaw},
+	}}
+	// New connections work again, but TCP repeats the data of the old ones only 40 s later.
+	longCut = &outage{name: "long-cut", only: inMemory, isOnlyDirect: true, steps: []step{
+		{0, (*stage).cut}, {180 * second, (*stage).healForNewConnections}, {220 * second, (*stage).heal},
+	}}
+
+	natForgets = &outage{name: "NAT-forgets-after-a-cut", only: onHosts, isOnlyDirect: true, hasNAT: true, backWithin: 30 * second, steps: []step{
+		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).forgetConnections},
+	}}
+	newAddress = &outage{name: "new-address", only: onHosts, isOnlyDirect: true, backWithin: 15 * second, steps: []step{
+		{0, (*stage).cut}, {0, (*stage).changeAddress}, {35 * second, (*stage).heal},
+	}}
+)
+
+var faults = []*outage{
+	hang, cut, noRoute, serverCloses, secondCut, secondCutNoRoute, diesInHang, diesInCut, diesAfterCut,
+	longHang, longCut, natForgets, newAddress,
+}
