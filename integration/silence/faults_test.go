@@ -12,7 +12,7 @@ type outage struct {
 	isOnlyDirect bool
 
 	serverPings time.Duration // nats-server closes a silent connection after three such times; 0 is its default
-	hasStandby  bool          // the clients also know the address of a second server, which the steps start
+	hasStandby  bool          // the clients also know the address of a second server of the cluster, which the steps start
 	hasNAT      bool
 
 	// Vigil promises more than nats.go here, so the twin is no measure.
@@ -31,31 +31,31 @@ func (f *outage) length() time.Duration { return f.steps[len(f.steps)-1].at }
 // connection could get through just after the end, and its twin only with its next attempt.
 var (
 	hang = &outage{name: "hang", steps: []step{
-		{0, (*stage).hang}, {35 * second, (*stage).thaw},
+		{0, (*stage).hang}, {37 * second, (*stage).thaw},
 	}}
 	cut = &outage{name: "cut", reportsWait: true, steps: []step{
-		{0, (*stage).cut}, {35 * second, (*stage).heal},
+		{0, (*stage).cut}, {37 * second, (*stage).heal},
 	}}
 	noRoute = &outage{name: "no-route", steps: []step{
-		{0, (*stage).removeRoute}, {35 * second, (*stage).restoreRoute},
+		{0, (*stage).removeRoute}, {37 * second, (*stage).restoreRoute},
 	}}
 	serverCloses = &outage{name: "server-closes-in-a-cut", serverPings: 5 * second, steps: []step{
-		{0, (*stage).cut}, {35 * second, (*stage).heal},
+		{0, (*stage).cut}, {37 * second, (*stage).heal},
 	}}
 	secondCut = &outage{name: "second-cut", steps: []step{
-		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).cut}, {35 * second, (*stage).heal},
+		{0, (*stage).cut}, {18 * second, (*stage).heal}, {24 * second, (*stage).cut}, {37 * second, (*stage).heal},
 	}}
 	secondCutNoRoute = &outage{name: "second-cut-no-route", steps: []step{
-		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).removeRoute}, {44 * second, (*stage).restoreRoute},
+		{0, (*stage).cut}, {18 * second, (*stage).heal}, {24 * second, (*stage).removeRoute}, {45 * second, (*stage).restoreRoute},
 	}}
 	diesInHang = &outage{name: "dies-in-a-hang", backWithin: 15 * second, steps: []step{
-		{0, (*stage).hang}, {17 * second, (*stage).powerOff}, {20 * second, (*stage).powerOn},
+		{0, (*stage).hang}, {18 * second, (*stage).powerOff}, {20 * second, (*stage).powerOn},
 	}}
 	diesInCut = &outage{name: "dies-in-a-cut", backWithin: 15 * second, steps: []step{
-		{0, (*stage).cut}, {17 * second, (*stage).powerOff}, {20 * second, (*stage).powerOn},
+		{0, (*stage).cut}, {18 * second, (*stage).powerOff}, {20 * second, (*stage).powerOn},
 	}}
-	diesAfterCut = &outage{name: "dies-after-a-cut", isOnlyDirect: true, hasStandby: true, backWithin: 20 * second, steps: []step{
-		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).powerOff}, {23 * second, (*stage).startStandby},
+	diesAfterCut = &outage{name: "dies-after-a-cut", isOnlyDirect: true, hasStandby: true, backWithin: 15 * second, steps: []step{
+		{0, (*stage).cut}, {18 * second, (*stage).heal}, {24 * second, (*stage).powerOff}, {24 * second, (*stage).startStandby},
 	}}
 
 	// nats.go itself closes a connection after 4 to 6 minutes without a PONG.
@@ -68,10 +68,10 @@ var (
 	}}
 
 	natForgets = &outage{name: "NAT-forgets-after-a-cut", only: onHosts, isOnlyDirect: true, hasNAT: true, backWithin: 30 * second, steps: []step{
-		{0, (*stage).cut}, {17 * second, (*stage).heal}, {23 * second, (*stage).forgetConnections},
+		{0, (*stage).cut}, {18 * second, (*stage).heal}, {24 * second, (*stage).forgetConnections},
 	}}
 	newAddress = &outage{name: "new-address", only: onHosts, isOnlyDirect: true, backWithin: 15 * second, steps: []step{
-		{0, (*stage).cut}, {0, (*stage).changeAddress}, {35 * second, (*stage).heal},
+		{0, (*stage).cut}, {0, (*stage).changeAddress}, {37 * second, (*stage).heal},
 	}}
 )
 

@@ -51,7 +51,7 @@ func TestDataKeepsAConnectionUntilItsPong(t *testing.T) {
 		m.eachClientOf(m.public, m.CutFrom)
 		m.removeRoute()
 		c.sendPrice()
-		c.events.Next(t, connection.EventLost)
+		lost := c.events.Next(t, connection.EventLost)
 		standby := c.stage.standby.address()
 		c.stage.startStandby()
 		m.Delay(standby, 10*time.Millisecond)
@@ -62,7 +62,7 @@ func TestDataKeepsAConnectionUntilItsPong(t *testing.T) {
 		m.Heal(m.public)
 		time.Sleep(liveness.MaxPongWait / 2)
 		m.restoreRoute()
-		if e := c.events.Next(t, connection.EventResumed); e.Deaf() > 0 {
+		if e := c.events.Next(t, connection.EventResumed); e.Server != lost.Server {
 			t.Errorf("the connection was replaced:\n%v", &c.events)
 		}
 	})

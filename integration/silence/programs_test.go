@@ -8,6 +8,7 @@ type program struct {
 	subscribes func(c *cell, data []byte, reply func()) // the handler of its subscription; nil without one
 	tick       func(c *cell, now moment)
 	isFed      bool // the server sends it messages during the fault
+	isEnding   bool // it closes its connection
 }
 
 // moment is the time of a tick.
@@ -21,6 +22,13 @@ func (m moment) isAfterQuiet() bool {
 	return m.sinceStart == -warmUp || m.sinceEnd == second || m.isLast
 }
 
+// At these times, the connection is stale already. So Vigil can hold each order.
+const heldFrom, heldUntil = 10 * second, 15 * second
+
+func (m moment) isInFirstOutage() bool { return m.sinceStart >= heldFrom && m.sinceStart < heldUntil }
+
+func (m moment) isInSecondOutage() bool { return m.sinceStart >= 25*second && m.sinceStart < 28*second }
+
 func receivePrice(c *cell, data []byte, _ func()) { c.prices.arrive(data) }
 
 var (
@@ -30,10 +38,9 @@ var (
 	publishes = &program{name: "publishes", tick: func(c *cell, _ moment) {
 		c.publishOrder(0)
 	}}
-	// Its orders begin when the connection is stale, so Vigil can hold each of them.
 	trades = &program{name: "trades", subscribes: receivePrice, isFed: true, tick: func(c *cell, now moment) {
 		c.sendPrice()
-		if now.sinceStart >= heldFrom && now.sinceStart < heldUntil || now.isLast {
+		if now.isInFirstOutage() || now.isInSecondOutage() || now.isLast {
 			c.publishOrder(0)
 		}
 	}}
@@ -51,7 +58,7 @@ var (
 		}
 	}}
 	// Its orders need many packets, so a reset can overtake them.
-	ends = &program{name: "ends", tick: func(c *cell, now moment) {
+	ends = &program{name: "ends", isEnding: true, tick: func(c *cell, now moment) {
 		switch {
 		case now.sinceStart >= second && now.sinceStart < 5*second:
 			c.publishOrder(2000)
@@ -59,8 +66,16 @@ var (
 			c.end()
 		}
 	}}
+	// It ends while its client still waits for the server's TCP.
+	endsLater = &program{name: "ends-later", subscribes: func(*cell, []byte, func()) {}, isEnding: true, tick: func(c *cell, now moment) {
+		switch {
+		case now.isInFirstOutage():
+			c.stage.publish(toProgram+c.id, "", []byte("a price that it does not need"))
+			c.publishOrder(0)
+		case now.sinceEnd == 8*second:
+			c.end()
+		}
+	}}
 )
 
-const heldFrom, heldUntil = 10 * second, 15 * second
-
-var programs = []*program{receives, publishes, trades, replies, calls, waits, ends}
+var programs = []*program{receives, publishes, trades, replies, calls, waits, ends, endsLater}

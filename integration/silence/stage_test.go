@@ -71,11 +71,12 @@ type machine interface {
 // serverSettings has the differences from nats-server's defaults.
 type serverSettings struct {
 	Pings            time.Duration
+	Cluster          string // only a name: the servers need no route, because one runs at a time
 	Certificate, Key []byte // in PEM; nil without TLS
 }
 
 func (s serverSettings) options() (*server.Options, error) {
-	o := &server.Options{PingInterval: s.Pings}
+	o := &server.Options{PingInterval: s.Pings, Cluster: server.ClusterOpts{Name: s.Cluster}}
 	if s.Certificate == nil {
 		return o, nil
 	}
@@ -135,7 +136,7 @@ func newStage(t *testing.T, s scene, n network, cells ...*cell) *stage {
 		urls[0] = l.Addr().String()
 	}
 	if s.fault.hasStandby {
-		st.standby = n.newMachine()
+		st.standby, st.settings.Cluster = n.newMachine(), "c"
 		urls = append(urls, st.standby.address())
 	}
 	if s.hasTLS {
@@ -181,9 +182,7 @@ func (st *stage) run(f *outage, cells []*cell) {
 				time.Sleep(time.Until(start.Add(at + st.kind.tick()/2))) // between the steps of the fault
 				c.program.tick(c, moment{at, at - f.length(), at == last})
 			}
-			if c.client != plain { // the twin may have failed for minutes
-				testenv.PollFor(st.kind.slack(), func() bool { return c.prices.hasLast() && c.orders.hasLast() })
-			}
+			testenv.PollFor(st.kind.slack(), func() bool { return c.prices.hasLast() && c.orders.hasLast() })
 		})
 	}
 	for _, s := range f.steps {

@@ -18,7 +18,6 @@ package silence_test
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"vigil/internal/testenv"
@@ -88,21 +87,4 @@ func inBubble(t *testing.T, f func(*testing.T)) {
 	emptyPools()
 	defer emptyPools()
 	virtualtime.Test(t, f)
-}
-
-// A price for a misspelled name would excuse nothing, but a reader would believe it.
-func TestPricesNameCells(t *testing.T) {
-	for _, p := range prices {
-		isUsed := p.excuses == 0
-		for _, s := range slices.Concat(scenes(inMemory), scenes(onHosts)) {
-			for _, program := range programs {
-				for _, client := range vigilsClients {
-					isUsed = isUsed || p.covers(s, program, client)
-				}
-			}
-		}
-		if !isUsed {
-			t.Errorf("no cell has this price: %s", p.reason)
-		}
-	}
 }

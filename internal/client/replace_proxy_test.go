@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -13,10 +14,21 @@ import (
 	"vigil/internal/failover"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/virtualtime"
+	"vigil/internal/testkit/memnet"
 )
 
 // socketInMemory looks like a socket of a kernel without TCP_INFO.
-type socketInMemory struct{ net.Conn }
+type socketInMemory struct {
+	*memnet.Conn
+	resets *atomic.Int32
+}
+
+func (s socketInMemory) SetLinger(seconds int) error {
+	if seconds == 0 {
+		s.resets.Add(1)
+	}
+	return s.Conn.SetLinger(seconds)
+}
 
 func (socketInMemory) SyscallConn() (syscall.RawConn, error) { return nil, errors.ErrUnsupported }
 
@@ -37,13 +49,14 @@ func TestNoPausedWaitBehindProxy(t *testing.T) {
 				first.addr, first.info.Port = "127.0.0.1:4222", c.infoPort
 				second.addr, second.info.ServerID = "127.0.0.1:4223", "second"
 				first.start()
+				var resets atomic.Int32
 				cfg := r.config(Config{})
 				cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 					nc, err := r.net.DialContext(ctx, network, address)
 					if err != nil {
 						return nil, err
 					}
-					return socketInMemory{nc}, nil
+					return socketInMemory{nc.(*memnet.Conn), &resets}, nil
 				}
 				r.client = testenv.MustGet[*Client](t)(Connect(t.Context(), first.addr+","+second.addr, cfg))
 				second.start()
@@ -58,6 +71,9 @@ func TestNoPausedWaitBehindProxy(t *testing.T) {
 				hasWaited := took >= failover.DefaultPausedWait
 				if hasWaited != c.wantWait || e.Server != "nats://"+second.addr {
 					t.Errorf("%v after the loss: %v", took, e)
+				}
+				if c.wantWait && resets.Load() > 0 {
+					t.Error("the paused server has got a reset, which discards its unread messages")
 				}
 			})
 		})
