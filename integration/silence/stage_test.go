@@ -108,7 +108,7 @@ const (
 	afterward = 35 * second // the programs continue until TCP's next attempt is over
 )
 
-// play runs all cells of a scene, and returns what they have recorded.
+// play runs all cells of a scene, and returns their records.
 func play(t *testing.T, s scene, n network) (records []record) {
 	var cells []*cell
 	for _, p := range programs {
