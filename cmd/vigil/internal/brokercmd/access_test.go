@@ -1,8 +1,11 @@
 package brokercmd
 
 import (
+	"slices"
 	"strings"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 func TestLocalPortsNameTheLineToAdd(t *testing.T) {
@@ -43,6 +46,35 @@ func TestLocalPortsNameTheLineToAdd(t *testing.T) {
 		}
 		if !isRight {
 			t.Errorf("%s%s: got\n%swant %q", c.line, c.args, &out, c.want)
+		}
+	}
+}
+
+func TestContainerPortsNameTheFlagToAdd(t *testing.T) {
+	const clients, monitoring, warning = "add --addr 0.0.0.0", "add --http_host 0.0.0.0", "warning: VIGIL_CONTAINER"
+	for _, c := range []struct {
+		container, args string
+		want            []string
+	}{
+		{container: "1", want: []string{clients}},
+		{container: "1", args: "-m 8222", want: []string{clients, monitoring}},
+		{container: "1", args: "-m 8222 --addr 0.0.0.0", want: []string{monitoring}},
+		{container: "1", args: "-m 8222 --addr 0.0.0.0 --http_host 0.0.0.0"},
+		{container: "0", args: "-m 8222"},
+		{container: "ture", want: []string{warning}},
+	} {
+		t.Setenv("VIGIL_CONTAINER", c.container)
+		flags := newBrokerFlags()
+		testenv.Must(t, flags.flags.Parse(strings.Fields(c.args)))
+		config := testenv.MustGet[*brokerConfig](t)(flags.config(nil))
+		var out strings.Builder
+
+		(&brokerLog{out: logFile{stderr: &out}}).reportAccess(config)
+
+		for _, text := range []string{clients, monitoring, warning} {
+			if strings.Contains(out.String(), text) != slices.Contains(c.want, text) {
+				t.Errorf("VIGIL_CONTAINER=%s %s: got\n%swant %q", c.container, c.args, &out, c.want)
+			}
 		}
 	}
 }
