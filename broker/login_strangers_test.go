@@ -5,6 +5,8 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -61,5 +63,46 @@ func TestStrangersMustLogIn(t *testing.T) {
 				t.Errorf("got %q and the error %v, want %q", got, lines.Err(), c.want)
 			}
 		})
+	}
+}
+
+// allowed_origins accepts no value for a page from a file.
+func TestPageFromAFileGetsARemedy(t *testing.T) {
+	if text := foreignPage.checkLogin(nil, nil, new(Credentials)).Text; !strings.Contains(text, "http://localhost") {
+		t.Errorf("the refusal %q does not advise http://localhost", text)
+	}
+}
+
+func TestLocalMonitoringRefusesPublicNames(t *testing.T) {
+	b := testenv.MustGet[*Broker](t)(Start(Config{Port: RandomPort, MonitorPort: RandomPort}))
+	defer func() { testenv.Must(t, b.Shutdown(context.Background())) }()
+	_, port, _ := net.SplitHostPort(b.MonitorAddr().String())
+	ownName := testenv.MustGet[string](t)(os.Hostname())
+	for _, c := range []struct {
+		host, path string
+		isRefused  bool
+	}{
+		{"news.example:" + port, "/connz", true},
+		{"NEWS.example.:" + port, "/", true},
+		{"localhost.news.example:" + port, "/connz", true},
+		{"news.example:" + port, "/healthz", false},
+		{"news.example:" + port, "/metrics", false},
+		{"proxy.example", "/connz", false},
+		{"proxy.example:443", "/connz", false},
+		{"localhost:" + port, "/connz", false},
+		{"127.0.0.1:" + port, "/connz", false},
+		{"[::1]:" + port, "/connz", false},
+		{"host.docker.internal:" + port, "/connz", false},
+		{ownName + ":" + port, "/connz", false},
+	} {
+		request := testenv.MustGet[*http.Request](t)(http.NewRequest(http.MethodGet, "http://"+b.MonitorAddr().String()+c.path, nil))
+		request.Host, request.Close = c.host, true
+
+		answer := testenv.MustGet[*http.Response](t)(http.DefaultClient.Do(request))
+
+		testenv.Must(t, answer.Body.Close())
+		if isRefused := answer.StatusCode == http.StatusForbidden; isRefused != c.isRefused {
+			t.Errorf("%s%s: got the status %d", c.host, c.path, answer.StatusCode)
+		}
 	}
 }

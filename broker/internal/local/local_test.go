@@ -2,6 +2,8 @@ package local
 
 import (
 	"net/http"
+	"os"
+	"strings"
 	"testing"
 )
 
@@ -21,6 +23,19 @@ func TestIsOtherSite(t *testing.T) {
 	} {
 		if got := IsOtherSite(&http.Request{Header: http.Header{"Origin": {origin}}}); got != want {
 			t.Errorf("%q: got %v, want %v", origin, got, want)
+		}
+	}
+}
+
+func TestPageUnderTheHostNameIsLocal(t *testing.T) {
+	name, err := os.Hostname()
+	if err != nil {
+		t.Skip("the machine has no name:", err)
+	}
+	name = strings.TrimSuffix(strings.ToLower(name), ".local")
+	for host, want := range map[string]bool{name: false, name + ".local": false, name + ".shop.test": true, "other-" + name: true} {
+		if got := IsOtherSite(&http.Request{Header: http.Header{"Origin": {"http://" + host + ":3000"}}}); got != want {
+			t.Errorf("%q: got %v, want %v", host, got, want)
 		}
 	}
 }
