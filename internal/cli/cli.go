@@ -29,6 +29,7 @@ const (
 	Usage        = 2
 	Timeout      = 3 // the program waited too long
 	NoResponders = 4 // a request has no subscribers
+	NoFile       = 5 // vigil broker -t has correct flags, but no file to check
 	Interrupted  = 130
 )
 

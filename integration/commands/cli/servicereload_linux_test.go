@@ -55,3 +55,17 @@ func TestServiceReloadNeedsNoFile(t *testing.T) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
+
+func TestServiceReloadReportsAWrongFlag(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := runBroker(t, "-c", writeConf(t, filepath.Join(dir, "nats.conf"), "listen: '127.0.0.1:-1'\n"))
+	for _, file := range []string{"", "-c nats.conf "} {
+		for _, wrong := range []string{"--jetstrem", "--http_port 82222", "--store_dir streams", "--max_payload 2MB --max_pending 1MB"} {
+			name, _, _ := strings.Cut(strings.TrimPrefix(wrong, "--"), " ")
+			if out, err := reloadService(t, r, dir, file+wrong); err == nil || !strings.Contains(out, name) {
+				t.Errorf("%s: error %v and output %q, want a failure that names the flag", file+wrong, err, out)
+			}
+		}
+	}
+}
