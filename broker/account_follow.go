@@ -32,8 +32,9 @@ func (r *routeLinks) HasService() bool {
 func (r *routeLinks) EachImport(published []byte, f func(account string, mapped []byte, isService bool)) {
 	for i := range r.links {
 		if l := &r.links[i]; l.reply == nil {
-			mapped, _ := l.subject(published)
-			f(l.to.name, mapped, l.service)
+			if mapped, _, ok := l.subject(published); ok {
+				f(l.to.name, mapped, l.service)
+			}
 		}
 	}
 }
@@ -43,7 +44,11 @@ func (r *routeLinks) EachImport(published []byte, f func(account string, mapped 
 // itself if a request or a reply must go on to a further account.
 func (r *routeLinks) follow(l *accountLink, path []*accountState, target []byte, op *wire.Op, origin delivery.Origin) (delivered bool) {
 	a, c, from := r.accounts, r.client, path[len(path)-1]
-	mapped, alias := l.subject(target)
+	mapped, alias, ok := l.subject(target)
+	if !ok {
+		c.LogDenied(delivery.MapTooLong, target)
+		return false
+	}
 	if l.service && !origin.MayCallService(mapped) {
 		c.LogDenied("publish", op.Subject)
 		return false

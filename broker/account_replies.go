@@ -26,6 +26,10 @@ func (t *accountState) importsJetStream(published []byte, path []*accountState) 
 		return false
 	}
 	return slices.ContainsFunc(index.match(published), func(l accountLink) bool {
-		return l.service && l.to.leadsToJetStream(l.mapping.Append(nil, published), append(path, t))
+		if !l.service {
+			return false
+		}
+		mapped, ok := l.mapping.Append(nil, published)
+		return ok && l.to.leadsToJetStream(mapped, append(path, t))
 	})
 }

@@ -38,8 +38,9 @@ func (a *accounts) eachSub(from *accountState, subject []byte, f func(*delivery.
 		links := a.linksOf(in, subject, alias)
 		for i := range links {
 			if l := &links[i]; via == nil || via.continuesWith(l, path) {
-				mapped, mappedAlias := l.subject(subject)
-				find(l.to, mapped, mappedAlias, l, append(path, in))
+				if mapped, mappedAlias, ok := l.subject(subject); ok {
+					find(l.to, mapped, mappedAlias, l, append(path, in))
+				}
 			}
 		}
 	}

@@ -34,7 +34,12 @@ func newTransforms(config *api.StreamConfig) (t transforms) {
 }
 
 // transformSubject applies subject_transform. The new subject is valid until the next call.
-func (s *stream) transformSubject(msg *newMessage) { msg.subject = s.storedSubject(msg.subject) }
+func (s *stream) transformSubject(msg *newMessage) {
+	if msg.copied && len(msg.subject) > subject.MaxGrowth {
+		return // a source's transform may have left it incomplete, so it must stay too long for the stream
+	}
+	msg.subject = s.storedSubject(msg.subject)
+}
 
 // storedSubject returns the subject under which the stream stores a message. The result is valid until the next call.
 func (s *stream) storedSubject(subject []byte) []byte {
@@ -42,7 +47,7 @@ func (s *stream) storedSubject(subject []byte) []byte {
 	if t.input == nil || !t.input.Matches(subject) {
 		return subject
 	}
-	t.subject = t.input.Append(t.subject[:0], subject)
+	t.subject, _ = t.input.Append(t.subject[:0], subject) // the stream refuses an incomplete subject for its length
 	return t.subject
 }
 
@@ -57,8 +62,9 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	if !t.republish.Matches(m.Subject) {
 		return
 	}
-	t.target = t.republish.Append(t.target[:0], m.Subject)
-	if len(t.target) > api.MaxSubject {
+	var ok bool
+	t.target, ok = t.republish.Append(t.target[:0], m.Subject)
+	if !ok || len(t.target) > api.MaxSubject {
 		s.warnOfRepublish("a message is not republished, because its new subject is too long")
 		return
 	}

@@ -68,7 +68,8 @@ func (c *copier) convert(m *store.Message) newMessage {
 func (c *copier) appendSubject(b, original []byte) []byte {
 	for _, m := range c.mappings {
 		if m.Matches(original) {
-			return m.Append(b, original)
+			b, _ = m.Append(b, original) // the stream refuses an incomplete subject for its length
+			return b
 		}
 	}
 	return append(b, original...)

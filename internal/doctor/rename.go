@@ -129,5 +129,9 @@ func call(subject, from, token string) string {
 	if err != nil || readsWildcard || name == "random" {
 		return ""
 	}
-	return strings.TrimSuffix(string(mapping.Append(nil, []byte(subject))), suffix)
+	mapped, ok := mapping.Append(nil, []byte(subject))
+	if !ok {
+		return ""
+	}
+	return strings.TrimSuffix(string(mapped), suffix)
 }

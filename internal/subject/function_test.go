@@ -19,7 +19,7 @@ func TestMappingFunctions(t *testing.T) {
 			t.Fatal(err)
 		}
 		b, subject := make([]byte, 0, 100), []byte("abcde.-x--y-")
-		if allocs := testing.AllocsPerRun(100, func() { b = m.Append(b[:0], subject) }); allocs > 0 {
+		if allocs := testing.AllocsPerRun(100, func() { b, _ = m.Append(b[:0], subject) }); allocs > 0 {
 			t.Errorf("%s: %v allocations", to, allocs)
 		}
 		if got := string(b); got != want || !Match(m.Pattern(), got) {
@@ -38,7 +38,7 @@ func FuzzMapping(f *testing.F) {
 		if err != nil || CheckPattern(subject) != nil || !m.Matches([]byte(subject)) {
 			return
 		}
-		if got := m.Append(nil, []byte(subject)); !Match(m.Pattern(), got) {
+		if got, ok := m.Append(nil, []byte(subject)); ok && !Match(m.Pattern(), got) {
 			t.Errorf("%q becomes %q, which does not match %q", subject, got, m.Pattern())
 		}
 	})

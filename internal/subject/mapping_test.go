@@ -24,7 +24,7 @@ func TestMapping(t *testing.T) {
 			t.Errorf("from %q to %q: %v", c.from, c.to, err)
 			continue
 		}
-		if got := string(m.Append(nil, []byte(c.subject))); got != c.want || !Match(m.Pattern(), got) {
+		if got := convert(m, c.subject); got != c.want || !Match(m.Pattern(), got) {
 			t.Errorf("from %q to %q: %q becomes %q, want %q, which matches %q", c.from, c.to, c.subject, got, c.want, m.Pattern())
 		}
 	}
@@ -90,8 +90,37 @@ func TestReverseMapping(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := strings.Join(subject, ".")
-		if got := string(back.Append(nil, m.Append(nil, []byte(want)))); got != want {
+		if got := convert(back, convert(m, want)); got != want {
 			t.Fatalf("from %q to %q and back: %q becomes %q", from, made, want, got)
+		}
+	}
+}
+
+func convert(m *Mapping, subject string) string {
+	b, _ := m.Append(nil, []byte(subject))
+	return string(b)
+}
+
+func TestMappingLimitsGrowth(t *testing.T) {
+	token := strings.Repeat("x", 1000)
+	for name, c := range map[string]struct {
+		to, subject string
+		ok          bool
+	}{
+		"at the limit":        {strings.Repeat("a", MaxGrowth-1) + ".$1", token, true},
+		"one byte more":       {strings.Repeat("a", MaxGrowth) + ".$1", token, false},
+		"a repeated wildcard": {"a" + strings.Repeat(".$1", 5000), token, false},
+		"a repeated function": {"a" + strings.Repeat(".{{slicefromleft(1,1)}}", 5000), token, false},
+		"a long subject":      {"a.$1", strings.Repeat("x", 2*MaxGrowth), true},
+	} {
+		m, err := NewMapping("*", c.to)
+		if err != nil {
+			t.Fatal(err)
+		}
+		const before = "earlier bytes do not count"
+		b, ok := m.Append([]byte(before), []byte(c.subject))
+		if n := len(b) - len(before); ok != c.ok || n <= MaxGrowth || n > MaxGrowth+4*len(c.subject) {
+			t.Errorf("%s: got %d bytes and %v", name, n, ok)
 		}
 	}
 }

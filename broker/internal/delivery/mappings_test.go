@@ -28,7 +28,8 @@ func TestSubjectMappings(t *testing.T) {
 		got := make(map[string]bool)
 		var buf []byte
 		for range 200 {
-			got[string(mappings.apply(&buf, []byte(published)))] = true
+			mapped, _ := mappings.apply(&buf, []byte(published))
+			got[string(mapped)] = true
 		}
 		for _, s := range strings.Split(want, " ") {
 			if !got[s] || len(got) != 1+strings.Count(want, " ") {
