@@ -74,3 +74,20 @@ func TestLineNeedsNoLaterInput(t *testing.T) {
 		})
 	}
 }
+
+// After each read, the test writes line ends over the bytes that were searched. A second search would find them.
+func TestLongLineIsSearchedOnce(t *testing.T) {
+	var s lineSplitter
+	for read := range 5 {
+		data := strings.Repeat("\n", 10*read) + strings.Repeat("x", 10)
+		if advance, _, _ := s.split([]byte(data), false); advance != 0 {
+			t.Fatalf("read %d: earlier bytes are searched again", read)
+		}
+	}
+	long := strings.Repeat("x", 50)
+	for _, want := range []string{long, "short"} {
+		if _, got, _ := s.split([]byte(want+"\n"), false); string(got) != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
