@@ -141,3 +141,94 @@ func TestNewStoreNeverBeginsInTemporaryDir(t *testing.T) {
 		t.Errorf("the error does not name the remedy: %s", text)
 	}
 }
+
+// wantOrderInNewContainers starts two brokers, each with a new home.
+func wantOrderInNewContainers(t *testing.T, want string) {
+	t.Helper()
+	for range 2 {
+		t.Setenv("HOME", t.TempDir())
+		wantOrder(t, DefaultDir(), want)
+	}
+}
+
+func TestStoreStaysAtItsLink(t *testing.T) {
+	for _, name := range []string{".", storeDirName} {
+		asNewUser(t)
+		link := filepath.Join(TemporaryDir(), name)
+		testenv.Must(t, os.MkdirAll(filepath.Dir(link), 0o700))
+		testenv.Must(t, os.Symlink(t.TempDir(), link))
+		storeOrder(t, TemporaryDir(), "apples")
+		wantOrderInNewContainers(t, "apples")
+	}
+}
+
+func TestLaterLinkHidesNoStore(t *testing.T) {
+	asNewUser(t)
+	storeOrder(t, DefaultDir(), "apples")
+	testenv.Must(t, os.Symlink(t.TempDir(), TemporaryDir()))
+	wantOrder(t, DefaultDir(), "apples")
+}
+
+func TestLinkOfAnotherUserIsIgnored(t *testing.T) {
+	asNewUser(t)
+	testenv.Must(t, os.Symlink(t.TempDir(), TemporaryDir()))
+	giveAway(t, TemporaryDir())
+	if got := DefaultDir(); got != userDir() {
+		t.Errorf("the default is %s", got)
+	}
+}
+
+func TestMovedStoreIsGone(t *testing.T) {
+	home := asNewUser(t)
+	storeOrder(t, TemporaryDir(), "apples")
+	wantOrder(t, DefaultDir(), "apples")
+	testenv.Must(t, os.RemoveAll(filepath.Join(home, ".local")))
+	if got := DefaultDir(); got != userDir() {
+		t.Errorf("the link of the move makes %s the default", got)
+	}
+	storeOrder(t, TemporaryDir(), "pears")
+	wantOrder(t, TemporaryDir(), "pears")
+}
+
+func TestLinkToAnUnmountedDiskStays(t *testing.T) {
+	asNewUser(t)
+	link := filepath.Join(TemporaryDir(), storeDirName)
+	testenv.Must(t, os.Mkdir(TemporaryDir(), 0o700))
+	testenv.Must(t, os.Symlink(filepath.Join(t.TempDir(), "disk", "streams"), link))
+	startError(t, DefaultDir())
+	if _, err := os.Readlink(link); err != nil {
+		t.Error(err)
+	}
+}
+
+// giveAway makes another user the owner of a file.
+func giveAway(t *testing.T, path string) {
+	t.Helper()
+	testenv.NeedPrivilege(t, os.Lchown(path, os.Geteuid()+1, -1))
+}
+
+// The test starts no broker in the directory that is chosen instead, because that is in the real home of root.
+func TestSudoLeavesTheUsersDirectories(t *testing.T) {
+	for variable, dirName := range map[string]string{"HOME": ".local/share/vigil", "XDG_DATA_HOME": "vigil"} {
+		asNewUser(t)
+		users := t.TempDir()
+		dir := filepath.Join(users, dirName)
+		t.Setenv(variable, users)
+		wantUsed := func(when string, want bool) {
+			t.Helper()
+			if got := DefaultDir(); (got == dir) != want {
+				t.Errorf("%s, %s: the default is %s", variable, when, got)
+			}
+		}
+		giveAway(t, users)
+		t.Setenv("SUDO_UID", "")
+		wantUsed("without sudo", true)
+		t.Setenv("SUDO_UID", "1000")
+		wantUsed("without a store", false)
+		storeOrder(t, dir, "apples")
+		giveAway(t, dir)
+		wantUsed("with a store of root", true)
+		giveAway(t, filepath.Join(dir, storeDirName))
+		wantUsed("with a store of the user", false)
+	}
+}
