@@ -6,15 +6,19 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"vigil/broker/internal/store/vfs"
 )
 
 // prepareUserDir creates the store in the user's directory, or moves the user's store from [TemporaryDir] there. If the
-// broker uses TemporaryDir itself, it only removes a broken link. It does nothing in any other directory.
+// broker uses TemporaryDir itself, it creates the store there. It does nothing in any other directory.
 func (s *streamService) prepareUserDir() error {
 	if filepath.Clean(s.cfg.Dir) == TemporaryDir() {
-		return s.removeBrokenLink()
+		if err := s.removeBrokenLink(); err != nil || exists(s.path()) {
+			return err
+		}
+		return s.createStoreDir()
 	}
 	if s.cfg.Dir != userDir() {
 		return nil
@@ -36,6 +40,11 @@ func (s *streamService) prepareUserDir() error {
 	if hasOld {
 		return s.moveStore(old)
 	}
+	return s.createStoreDir()
+}
+
+// createStoreDir creates the directory of a new store. Its error names the remedy.
+func (s *streamService) createStoreDir() error {
 	dir, err := vfs.Dir(s.path())
 	if err != nil {
 		return fmt.Errorf("set store_dir or VIGIL_STORE_DIR to a permanent directory: %w", err)
@@ -59,16 +68,21 @@ func (s *streamService) moveStore(old string) error {
 	return nil
 }
 
+// isMovedStore reports whether the target of a link is a place to which moveStore moves a store, also with another home.
+func isMovedStore(target string) bool {
+	return target == filepath.Join(userDir(), storeDirName) || strings.HasSuffix(target, filepath.Join(inHome("/"), storeDirName))
+}
+
 // removeBrokenLink removes the link that a move has left, if the moved store is gone, as in a new container. The link would
 // stop each start. Other links stay: their disk may only be unmounted.
 func (s *streamService) removeBrokenLink() error {
 	target, err := os.Readlink(s.path())
-	if err != nil || target != filepath.Join(userDir(), storeDirName) {
+	if err != nil || !isMovedStore(target) {
 		return nil
 	}
 	if _, err := os.Lstat(target); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	s.log.Warn("the streams were moved to a directory that is gone: starting without them", "directory", userDir())
+	s.log.Warn("the streams were moved to a directory that is gone: starting without them", "directory", filepath.Dir(target))
 	return os.Remove(s.path())
 }

@@ -162,6 +162,33 @@ func TestStoreStaysAtItsLink(t *testing.T) {
 	}
 }
 
+func TestLinkToADirectoryNamedVigilCounts(t *testing.T) {
+	asNewUser(t)
+	dir := filepath.Join(t.TempDir(), userDirName)
+	storeOrder(t, dir, "apples")
+	testenv.Must(t, os.Mkdir(TemporaryDir(), 0o700))
+	testenv.Must(t, os.Symlink(filepath.Join(dir, storeDirName), filepath.Join(TemporaryDir(), storeDirName)))
+	wantOrderInNewContainers(t, "apples")
+}
+
+func TestBrokenLinkNamesTheRemedy(t *testing.T) {
+	asNewUser(t)
+	testenv.Must(t, os.Symlink(filepath.Join(t.TempDir(), "gone"), TemporaryDir()))
+	if text := startError(t, DefaultDir()); !strings.Contains(text, "set store_dir or VIGIL_STORE_DIR") {
+		t.Errorf("the error does not name the remedy: %s", text)
+	}
+}
+
+func TestMovedStoreIsGoneWithItsHome(t *testing.T) {
+	home := asNewUser(t)
+	storeOrder(t, TemporaryDir(), "apples")
+	wantOrder(t, DefaultDir(), "apples")
+	testenv.Must(t, os.RemoveAll(filepath.Join(home, ".local")))
+	t.Setenv("HOME", t.TempDir())
+	storeOrder(t, TemporaryDir(), "pears")
+	wantOrder(t, TemporaryDir(), "pears")
+}
+
 func TestLaterLinkHidesNoStore(t *testing.T) {
 	asNewUser(t)
 	storeOrder(t, DefaultDir(), "apples")

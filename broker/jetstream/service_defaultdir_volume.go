@@ -27,7 +27,7 @@ func isTemporaryDirKept() bool {
 // because any user can create one in /tmp. Nor does the link that moveStore leaves.
 func isOperatorsLink(path string) bool {
 	target, err := os.Readlink(path)
-	if err != nil || strings.HasSuffix(target, filepath.Join("/", userDirName, storeDirName)) {
+	if err != nil || isMovedStore(target) {
 		return false
 	}
 	info, err := os.Lstat(path)
