@@ -90,6 +90,7 @@ func TestLocalMonitoringRefusesPublicNames(t *testing.T) {
 		{"proxy.example", "/connz", false},
 		{"proxy.example:443", "/connz", false},
 		{"localhost:" + port, "/connz", false},
+		{"localhost.localdomain:" + port, "/connz", false},
 		{"127.0.0.1:" + port, "/connz", false},
 		{"[::1]:" + port, "/connz", false},
 		{"host.docker.internal:" + port, "/connz", false},

@@ -39,3 +39,11 @@ func TestPageUnderTheHostNameIsLocal(t *testing.T) {
 		}
 	}
 }
+
+func TestHostNameWithADomainHasShortForms(t *testing.T) {
+	for name, want := range map[string]bool{"box.shop.test": true, "box": true, "box.local": true, "box.news.test": false, "shop.test": false, "": false} {
+		if got := isFormOf("box.shop.test", name); got != want {
+			t.Errorf("%q: got %v, want %v", name, got, want)
+		}
+	}
+}
