@@ -165,7 +165,8 @@ func TestTransformsLikeStock(t *testing.T) {
 			t.Fatalf("%s: %v, %v", to, err, errStock)
 		}
 		from := fmt.Sprintf("%d-%d.%x.c.d", r.IntN(100), r.IntN(100), r.IntN(1<<20))
-		if got, want := string(ours.Append(nil, []byte(from))), stock.TransformSubject(from); got != want {
+		got, ok := ours.Append(nil, []byte(from))
+		if want := stock.TransformSubject(from); !ok || string(got) != want {
 			t.Errorf("%s makes %s from %s, want %s", to, got, from, want)
 		}
 	}
