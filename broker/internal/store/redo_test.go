@@ -95,7 +95,7 @@ func crashPayload(stream string, seq uint64) []byte {
 	return fmt.Appendf(nil, "message %d of stream %s", seq, stream)
 }
 
-// appendRound adds a message to each stream, so that the secret shares its frame with other streams.
+// appendRound adds a message and a consumer's change to each stream, so that the secret shares its frame with them.
 func (c *crashSearch) appendRound(s *Store) {
 	for _, name := range crashStreams {
 		st := s.streams[name]
@@ -103,7 +103,8 @@ func (c *crashSearch) appendRound(s *Store) {
 		if name == "A" && st.last+1 == uint64(c.rounds) {
 			payload = []byte(secret + strings.Repeat("x", 70+c.padding))
 		}
-		st.Append(1, []byte("a"), nil, payload)
+		seq := st.Append(1, []byte("a"), nil, payload)
+		st.AddChange(st.Consumer("c"), []byte{byte(seq)}, false)
 	}
 }
 
@@ -112,7 +113,7 @@ func (c *crashSearch) erase(fullFrom int) (steps int) {
 	d := newDisk(nil)
 	s := mustOpen(c.t, c.config(d))
 	for _, name := range crashStreams {
-		s.Create(name, Limits{}, nil)
+		s.Create(name, Limits{}, []byte(name)).PutConsumer("c", []byte(name))
 	}
 	for range c.rounds {
 		c.appendRound(s)
@@ -258,6 +259,10 @@ func (c *crashSearch) checkMessages(s *Store, p promise) {
 		st := s.streams[name]
 		if st == nil {
 			c.t.Fatalf("stream %s is lost", name)
+		}
+		consumer := st.Consumer("c")
+		if consumer == nil || string(consumer.config) != name || string(st.config) != name || uint64(len(consumer.changes)) != st.last {
+			c.t.Fatalf("stream %s has %d sequences, the configuration %q and the consumer %+v", name, st.last, st.config, consumer)
 		}
 		for seq := uint64(1); seq <= p.last; seq++ {
 			m, found := st.Get(seq)
