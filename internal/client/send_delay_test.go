@@ -16,6 +16,9 @@ import (
 	"vigil/internal/testkit/pki"
 )
 
+// natsGoWait is the wait after a restart without TLS.
+const natsGoWait = natsGoMaxPause + loginTime
+
 // restart starts the peer again as a new process, and returns when the client has reported EventResumed.
 func (r *rig) restart(id string) {
 	r.t.Helper()
@@ -220,6 +223,53 @@ func TestWaitEndsInTime(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The server returns shortly before nats.go's second attempt, so only Vigil's subscribers need a longer wait.
+func TestReplyShortensTheWaitAndKeepsItsPlace(t *testing.T) {
+	for name, tc := range map[string]struct {
+		order []string
+		want  time.Duration
+	}{
+		"after a held message": {[]string{"event", "reply"}, RestartWait},
+		"before it":            {[]string{"reply", "event"}, natsGoWait},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, Config{RetryCap: 100 * time.Millisecond}, func(r *rig) {
+				r.peer.stop()
+				time.Sleep(3800 * time.Millisecond)
+				r.restart("new")
+				for _, payload := range tc.order {
+					r.send(payload, &Receipt{isReply: payload == "reply"})
+				}
+				r.wantWait(tc.want)
+				if got, _ := r.peer.conn(1).payloads(); !slices.Equal(got, tc.order) {
+					t.Errorf("the server got %q", got)
+				}
+			})
+		})
+	}
+}
+
+func TestWaitWithAReplyCoversTheNextAttemptOfNatsGo(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tc := range []struct {
+		absence
+		want time.Duration
+	}{
+		{absence{length: 1000 * ms}, 1350 * ms},
+		{absence{length: 1000 * ms, hasTLS: true}, 2250 * ms},
+		{absence{length: 1900 * ms}, RestartWait},
+		{absence{length: 2050 * ms}, natsGoWait}, // the first attempt may have failed already
+		{absence{length: 3000 * ms}, 1450 * ms},
+		{absence{length: time.Minute}, natsGoWait},
+		{absence{length: 1900 * ms, shortLived: 1}, natsGoWait},
+	} {
+		tc.wasServerAway, tc.wasRestarted = true, true
+		if got := tc.replyWait(); got != tc.want {
+			t.Errorf("%+v: the wait is %v, want %v", tc.absence, got, tc.want)
+		}
 	}
 }
 
