@@ -22,10 +22,8 @@ import (
 // dial connects as a program does that stays with nats.go.
 func dial(url string) (*nats.Conn, error) {
 	return natsConnect(url,
-		nats.MaxReconnects(-1), // by default, nats.go stops reconnecting after 60 attempts
-		guard.Option(guard.Config{ // must be the last option
-			OnEvent: func(e connection.Event) { log.Print(e) }, // connected, lost, resumed …
-		}),
+		nats.MaxReconnects(-1),       // by default, nats.go stops reconnecting after 60 attempts
+		guard.Option(guard.Config{}), // must be the last option
 	)
 }
 

@@ -1,4 +1,5 @@
-// Command guard prints the messages on orders.> with nats.go. One option makes it detect a dead server within 2 s.
+// Command guard prints the messages on orders.> with nats.go. One option makes it detect a dead server within 2 s,
+// and log each outage.
 //
 //	go run ./examples/guard
 //
@@ -15,7 +16,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/connection"
 	"vigil/guard"
 )
 
@@ -28,8 +28,7 @@ func main() {
 }
 
 func run(ctx context.Context, url string) error {
-	config := guard.Config{OnEvent: func(e connection.Event) { log.Print(e) }}
-	nc, err := nats.Connect(url, nats.MaxReconnects(-1), guard.Option(config)) // the guard is the last option
+	nc, err := nats.Connect(url, nats.MaxReconnects(-1), guard.Option(guard.Config{})) // the guard is the last option
 	if err != nil {
 		return err
 	}
