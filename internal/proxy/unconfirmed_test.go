@@ -25,6 +25,7 @@ func TestResumeCountsTheMessagesOfEachLostConnection(t *testing.T) {
 		if e := p.awaitReconnect(t); e.Unconfirmed.Messages != 111 {
 			t.Errorf("want 111 unconfirmed messages: %v", e)
 		}
+		testenv.Eventually(t, "111 messages in the metric", func() bool { return p.Report().Stats.Unconfirmed.Messages == 111 })
 	})
 }
 
