@@ -1,9 +1,11 @@
 package subscriber_test
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	"vigil/internal/testenv"
 	"vigil/subscriber"
@@ -58,6 +60,26 @@ func TestAbandonedSubscriptionIsDoneAfterAMinute(t *testing.T) {
 		}
 		if took := time.Since(began); took != time.Minute || s.Dropped() != 5 {
 			t.Errorf("after %v, %d messages are dropped", took, s.Dropped())
+		}
+	})
+}
+
+func TestFinishedChannelIsFreedBeforeItsExpiry(t *testing.T) {
+	withFiveQueued(t, func(t *testing.T, _ *cutReader, subscribe func() *subscriber.Subscription) {
+		finish := func() weak.Pointer[subscriber.Subscription] {
+			s := subscribe()
+			channel := s.Channel()
+			testenv.Must(t, s.Unsubscribe())
+			for range channel {
+			}
+			return weak.Make(s)
+		}
+		first := finish()
+		finish() // the connection's reader still refers to the latest subscription
+		time.Sleep(10 * time.Second)
+		runtime.GC()
+		if first.Value() != nil {
+			t.Error("the finished subscription is still in memory")
 		}
 	})
 }
