@@ -117,3 +117,23 @@ func TestDurablePrefetchesEarlyOnlyWithoutOtherPrograms(t *testing.T) {
 		})
 	}
 }
+
+// The server still counts the messages whose acks it lacks. They are no sign of another reader.
+func TestSoleDurableKeepsItsPrefetchWithLateAcks(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		limit := func() float64 {
+			return p.api(t, "CONSUMER.INFO.S.d", nil)["config"].(map[string]any)["max_ack_pending"].(float64)
+		}
+		p.delay = 50 * time.Millisecond
+		p.fill(t, "a", 600, 1)
+		p.program(t, func(*subscriber.Msg) {}, asDurable)
+		testenv.Eventually(t, "a raised limit", func() bool { return limit() > 1 })
+		p.dropsAcks.Store(true)
+		for range 40 { // less than ack_wait
+			time.Sleep(100 * time.Millisecond)
+			if limit() == 1 {
+				t.Fatal("the only reader has stopped fetching ahead")
+			}
+		}
+	})
+}
