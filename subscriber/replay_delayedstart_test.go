@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
@@ -153,6 +154,29 @@ func TestDelayedStartKeepsTheProofWithItsOwnConsumer(t *testing.T) {
 				if e := r.events.Next(t, subscriber.EventCaughtUp); !e.NoneMissed || len(r.got) != 3 {
 					t.Errorf("%d of 3 messages have arrived: %v", len(r.got), e)
 				}
+			})
+		})
+	}
+}
+
+func TestDelayedStartOfWorkersFromNow(t *testing.T) {
+	for retention, want := range map[string][]uint64{"limits": {3, 4, 5}, "workqueue": upTo(5)} {
+		t.Run(retention, func(t *testing.T) {
+			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+				p.recreate(t, map[string]any{"retention": retention})
+				p.fill(t, "a", 2, 1)
+				r := newCutReader(t, p.url, p.dial)
+				r.door.shut()
+				time.Sleep(5 * time.Second)
+				var log passLog
+				option := subscriber.Replay(subscriber.Workers("d"), subscriber.FromNow())
+				testenv.MustGet[*subscriber.Subscription](t)(r.SubscribeFunc("a", log.handler(taking(t, 0)), option))
+				time.Sleep(time.Second)
+				p.fill(t, "a", 3, 1)
+				time.Sleep(time.Second)
+				r.door.let()
+				time.Sleep(20 * time.Second)
+				log.expect(t, 1, want...)
 			})
 		})
 	}
