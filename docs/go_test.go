@@ -18,15 +18,17 @@ import (
 	"vigil/publisher"
 )
 
-// aroundFragments makes a program of the page's fragments. Its argument selects the part to run.
+// aroundFragments makes a program of the page's fragments. Its argument selects the part to run, and a second one the server.
 const aroundFragments = `package main
 
-import ("context"; "fmt"; "log"; "io"; "os"; "time"; "vigil/publisher"; "vigil/subscriber")
+import ("context"; "fmt"; "log"; "io"; "os"; "strings"; "time"; "vigil/publisher"; "vigil/subscriber")
 
 var ctx, url = context.Background(), "nats://127.0.0.1:4222"
 
 func main() {
-	parts := map[string]func() error{"subscribe": subscribe, "publish": publish, "durable": durable, "respond": respond, "request": request}
+	parts := map[string]func() error{"subscribe": subscribe, "publish": publish, "durable": durable, "respond": respond, "request": request,
+		"fail": fail, "return": returnFailed}
+	if len(os.Args) > 2 { url = os.Args[2] }
 	check(parts[os.Args[1]]())
 }
 
@@ -75,6 +77,45 @@ func durable() error {
 	%[7]s check(err)
 	select {}
 }
+
+%[8]s
+
+// fail gives up a job twice, as if its ack were lost.
+func fail() error {
+	sub, err := subscriber.Connect(ctx, url, subscriber.Config{})
+	check(err)
+	pub, err := publisher.From(sub)
+	check(err)
+	header := publisher.Header{"Trace": {"7"}, "Nats-Msg-Id": {"job-1"}, "Nats-Expected-Stream": {"JOBS"}}
+	_, err = pub.StoreMsg(ctx, &publisher.Msg{Subject: "jobs.mail", Header: header, Data: []byte("bad")})
+	check(err)
+	done := make(chan struct{})
+	_, err = sub.SubscribeFunc("jobs.>", func(m *subscriber.Msg) {
+		check(giveUp(ctx, pub, m, fmt.Errorf("no\naddress")))
+		if m.Deliveries == 1 {
+			check(m.Retry(0))
+		} else {
+			close(done)
+		}
+	}, subscriber.Replay(subscriber.Workers("worker")))
+	check(err)
+	<-done
+	return sub.Drain(ctx)
+}
+
+// returnFailed also prints the returned job.
+func returnFailed() error {
+	sub, err := subscriber.Connect(ctx, url, subscriber.Config{})
+	check(err)
+	pub, err := publisher.From(sub)
+	check(err)
+	%[9]s check(err)
+	_, err = sub.SubscribeFunc("jobs.>", func(m *subscriber.Msg) {
+		fmt.Println(m.Subject, string(m.Data), m.Header.Get("Trace"), m.Header.Get("Original-Id"))
+	}, subscriber.Replay(subscriber.Workers("worker")))
+	check(err)
+	select {}
+}
 `
 
 // A reader can follow docs/go.md from top to bottom, at one broker. The code and the commands come from the page.
@@ -83,14 +124,15 @@ func TestGoPageInOrder(t *testing.T) {
 	shown := blocks(readFile(t, workerPage), "go", "sh")
 	cache := blockWith(t, workerPage, "type cache struct") // see cache_test.go
 	shown = slices.DeleteFunc(shown, func(block string) bool { return block == cache })
-	if len(shown) != 10 {
-		t.Fatalf("%s has %d further blocks, but this test follows 10", workerPage, len(shown))
+	if len(shown) != 13 {
+		t.Fatalf("%s has %d further blocks, but this test follows 13", workerPage, len(shown))
 	}
 	subscribe, publish, respond, request := shown[0], shown[1], shown[2], shown[3]
 	storeOrder, storeJob := shown[4], shown[5]
-	worker, runWorker, durable, workQueue := shown[6], shown[7], shown[8], shown[9]
+	worker, runWorker, durable := shown[6], shown[7], shown[12]
+	addFailed, giveUp, listFailed, returnFailed := shown[8], shown[9], shown[10], shown[11]
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	source := fmt.Sprintf(aroundFragments, subscribe, publish, respond, request, storeOrder, storeJob, durable)
+	source := fmt.Sprintf(aroundFragments, subscribe, publish, respond, request, storeOrder, storeJob, durable, giveUp, returnFailed)
 	fragments := buildProgram(t, source, b.URL())
 	workerProgram := buildProgram(t, worker, b.URL())
 	vigil := filepath.Join(t.TempDir(), "vigil.exe")
@@ -125,7 +167,26 @@ func TestGoPageInOrder(t *testing.T) {
 	awaitEarlierOrders := startPrinter(ctx, t, fragments, "durable")
 	// The stream has dropped the second message with the ID.
 	awaitEarlierOrders("2 pears", "the last order")
-	follow(workQueue) // fails unless it describes the existing queue
+
+	// The killed worker may have left its jobs unacked, so the failed job gets a server of its own.
+	b = brokertest.Start(t, brokertest.Config{JetStream: true})
+	serverOfFailed := b.URL()
+	follow("vigil stream add JOBS --subjects jobs.> --retention work\n" + addFailed)
+	run(fragments, "fail", serverOfFailed)
+	awaitList := startPrinter(ctx, t, vigil, append(strings.Fields(listFailed)[1:], "--server", serverOfFailed)...)
+	awaitList("[failed.jobs.mail] bad")
+	checkOneFailedJob(ctx, t, b)
+	awaitReturn := startPrinter(ctx, t, fragments, "return", serverOfFailed)
+	awaitReturn("jobs.mail bad 7 job-1")
+}
+
+func checkOneFailedJob(ctx context.Context, t *testing.T, b *brokertest.Broker) {
+	pub := queueTest{T: t, ctx: ctx, broker: b}.connectPublisher(publisher.Config{})
+	info, err := pub.Request(ctx, "$JS.API.STREAM.INFO.FAILED_JOBS", nil)
+	testenv.Must(t, err)
+	if !strings.Contains(string(info.Data), `"messages":1,`) {
+		t.Errorf("FAILED_JOBS must have one copy of the job: %s", info.Data)
+	}
 }
 
 // checkRequestAndReply runs the page's request against its responder. It then stops the responder while requests run.

@@ -4,10 +4,12 @@
 //	go run ./examples/worker
 //	vigil pub jobs.new 3s --jetstream
 //
-// It retries a failed job for about 4 minutes, and then moves it to the stream FAILED_JOBS.
-// That stream exists only after the first such job. To read it:
+// It retries a failed job for about 4 minutes, and then moves it to the stream FAILED_JOBS, with its headers
+// and the cause. That stream exists only after the first such job. To read it:
 //
-//	vigil sub --stream FAILED_JOBS --all
+//	vigil sub --stream FAILED_JOBS --all --headers
+//
+// docs/go.md#jobs-that-always-fail shows how to return those jobs.
 //
 // It connects to the servers in NATS_URL, or to 127.0.0.1:4222.
 package main
@@ -15,9 +17,11 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -60,7 +64,7 @@ func run(ctx context.Context, url string, work func(context.Context, string) err
 			log.Printf("finished %q", m.Data)
 		case m.Deliveries >= maxDeliveries && ctx.Err() == nil: // an interrupted job is never given up
 			log.Printf("moving %q to FAILED_JOBS: %v", m.Data, err)
-			err = storeFailed(ctx, pub, m)
+			err = moveToFailed(ctx, pub, m, err)
 		}
 		if err != nil {
 			delay := firstDelay << min(m.Deliveries-1, maxDeliveries)
@@ -79,15 +83,23 @@ func run(ctx context.Context, url string, work func(context.Context, string) err
 	return sub.Drain(grace) // waits for the handlers, and sends their acks and retries
 }
 
-// storeFailed stores a job's data in a stream that the workers do not read.
-func storeFailed(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg) error {
+// moveToFailed creates the stream FAILED_JOBS, which the workers do not read, and stores a job there.
+func moveToFailed(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg, cause error) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	_, err := pub.EnsureStream(ctx, publisher.StreamConfig{Name: "FAILED_JOBS", Subjects: []string{"failed.jobs.>"}})
 	if err != nil {
 		return err
 	}
-	_, err = pub.Store(ctx, "failed."+m.Subject, m.Data)
+	header := publisher.Header{"Original-Id": {m.Header.Get("Nats-Msg-Id")}}
+	for key, values := range m.Header {
+		if !strings.HasPrefix(key, "Nats-") { // those were instructions for the first stream
+			header[key] = values
+		}
+	}
+	header.Set("Failure", fmt.Sprintf("attempt %d: %.500q", m.Deliveries, cause)) // a header cannot have a line end
+	header.Set("Nats-Msg-Id", fmt.Sprint("JOBS-", m.Sequence))                    // the stream drops a second copy within 2 minutes
+	_, err = pub.StoreMsg(ctx, &publisher.Msg{Subject: "failed." + m.Subject, Header: header, Data: m.Data})
 	return err
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -123,21 +124,26 @@ func awaitAllAcked(t *testing.T, b *brokertest.Broker) {
 	t.Fatal("a job was not acked")
 }
 
-var errJob = errors.New("the job has failed")
+var errJob = errors.New("the job\nhas failed") // errors.Join also makes several lines
 
 func TestWorkerRetriesAndGivesUp(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.Config{JetStream: true})
-	store(t, b, "bad")
+	store(t, b)
+	js := jetStream(t, b)
+	job := &nats.Msg{Subject: "jobs.new", Data: []byte("bad"), Header: nats.Header{"Trace": {"7"}}}
+	_, err := js.PublishMsg(job, nats.MsgId("job-1"), nats.ExpectStream("JOBS"))
+	must(t, err)
 	w := startWorker(t, b)
 	for range maxDeliveries {
 		w.await(t, "bad").result <- errJob
 	}
 	awaitAllAcked(t, b)
-	kept, err := jetStream(t, b).GetLastMsg("FAILED_JOBS", "failed.jobs.new")
+	kept, err := js.GetLastMsg("FAILED_JOBS", "failed.jobs.new")
 	must(t, err)
-	if string(kept.Data) != "bad" {
-		t.Errorf("FAILED_JOBS has %q", kept.Data)
+	want := nats.Header{"Trace": {"7"}, "Original-Id": {"job-1"}, "Nats-Msg-Id": {"JOBS-1"}, "Failure": {`attempt 8: "the job\nhas failed"`}}
+	if string(kept.Data) != "bad" || !reflect.DeepEqual(kept.Header, want) {
+		t.Errorf("FAILED_JOBS has %q with %v", kept.Data, kept.Header)
 	}
 }
 
