@@ -41,6 +41,7 @@ func (f *ClusterFlags) Connector(broker Connector) (c Connector, err error) {
 		if err != nil {
 			return c, err
 		}
+		s.needsTLS = fromContext.demandsTLSOf(s.URL)
 		s = s.withFallback(fromContext)
 	}
 	if err := s.resolve(); err != nil {

@@ -11,3 +11,12 @@ func TestMoveKeepsLoginsApart(t *testing.T) {
 		t.Errorf("login %v, error %v; want neither", c.auth, err)
 	}
 }
+
+func TestMoveKeepsTheTLSOfItsContext(t *testing.T) {
+	writeContexts(t, "", map[string]string{"cluster": `{"url":"tls://one","token":"secret"}`})
+	f := ClusterFlags{settings: Settings{URL: "one"}, context: "cluster"}
+	c, err := f.Connector(Connector{})
+	if err != nil || c.TLS == nil {
+		t.Errorf("the login goes out without TLS; error: %v", err)
+	}
+}
