@@ -50,6 +50,12 @@ func TestSubjectIndex(t *testing.T) {
 				t.Errorf("seed %d: the subjects of %v are not in order", seed, f)
 			}
 		}
+		for range 5000 {
+			n := name()
+			if info := infoOf(&x, n); (info != nil) != (want[n] > 0) || info != nil && info.last != want[n] {
+				t.Fatalf("seed %d: %s has %+v, want the last sequence %d", seed, n, info, want[n])
+			}
+		}
 		bytes := 0
 		for n := range want {
 			bytes += len(n)
@@ -117,6 +123,11 @@ func TestThinnedIndexMergesItsBlocks(t *testing.T) {
 		}
 		if left := len(slices.Collect(x.all())); left != subjects/100 || len(x.blocks) > 1+4*left/blockSize {
 			t.Errorf("stride %d: %d subjects have %d blocks", stride, left, len(x.blocks))
+		}
+		for n := range subjects {
+			if found := infoOf(&x, fmt.Sprintf("%05d", n)) != nil; found != (n%100 == 0) {
+				t.Fatalf("stride %d: subject %d is found: %v", stride, n, found)
+			}
 		}
 	}
 }
