@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"sort"
 	"sync"
 )
 
@@ -84,57 +85,98 @@ func (m *memory) remove(name string) *memoryFile {
 func (m *memory) Mkdir(string) error   { return nil }
 func (m *memory) SyncDir(string) error { return nil }
 
-// memoryFile is a file in blocks, so that a growing file does not have to be copied. All blocks
-// except the last one are full. A memoryFile must not be written and read at the same time.
-type memoryFile struct{ blocks [][]byte }
+// InPlace returns n bytes of a file of [Memory] without a copy. They stay valid after the file is removed, and the caller
+// must not change them. It returns nil for other file systems, and if the bytes are missing or not in one block.
+func InPlace(fs FS, name string, off int64, n int) []byte {
+	m, ok := fs.(*memory)
+	if !ok {
+		return nil
+	}
+	f, err := m.Open(name, false)
+	if err != nil {
+		return nil
+	}
+	if b := f.(*memoryFile).from(off); len(b) >= n {
+		return b[:n:n]
+	}
+	return nil
+}
 
-// memoryBlock is the length of a full block, in bytes.
-const memoryBlock = 64 << 10
+// memoryFile is a file in blocks, so that a growing file does not have to be copied. The bytes of one write are usually
+// in one block. A memoryFile must not be written and read at the same time.
+type memoryFile struct {
+	blocks []memoryBlock
+	size   int64
+}
+
+type memoryBlock struct {
+	offset int64 // in the file
+	data   []byte
+}
+
+const (
+	// A block is for several writes, because the Go runtime rounds its size up to a multiple of runtimePage.
+	writesPerBlock, maxSharedBlock = 16, 512 << 10
+	runtimePage                    = 8 << 10
+	// The unused end of a block is at most 1/unusedPart of that block. For the last one, it is about that part of the file.
+	unusedPart = 16
+)
+
+// from returns the bytes from an offset to the end of their block. It returns nil at the end of the file.
+func (f *memoryFile) from(off int64) []byte {
+	if off >= f.size {
+		return nil
+	}
+	b := f.blocks[sort.Search(len(f.blocks), func(i int) bool { return f.blocks[i].offset > off })-1]
+	return b.data[off-b.offset:]
+}
 
 func (f *memoryFile) ReadAt(p []byte, off int64) (n int, err error) {
 	for n < len(p) {
-		i, start := (int(off)+n)/memoryBlock, (int(off)+n)%memoryBlock
-		if i >= len(f.blocks) || start >= len(f.blocks[i]) {
+		b := f.from(off + int64(n))
+		if b == nil {
 			return n, io.EOF
 		}
-		n += copy(p[n:], f.blocks[i][start:])
+		n += copy(p[n:], b)
 	}
 	return n, nil
 }
 
 func (f *memoryFile) WriteAt(p []byte, off int64) (n int, err error) {
-	for n < len(p) {
-		i, start := (int(off)+n)/memoryBlock, (int(off)+n)%memoryBlock
-		end := min(start+len(p)-n, memoryBlock)
-		f.grow(i, end)
-		n += copy(f.blocks[i][start:end], p[n:])
+	if off > f.size && len(p) > 0 {
+		f.extend(make([]byte, off-f.size))
 	}
-	return n, nil
+	for n < len(p) && off+int64(n) < f.size {
+		n += copy(f.from(off+int64(n)), p[n:])
+	}
+	f.extend(p[n:])
+	return len(p), nil
 }
 
-// grow makes the file long enough to have at least end bytes in the block with that index.
-func (f *memoryFile) grow(block, end int) {
-	for i := max(len(f.blocks)-1, 0); i <= block; i++ {
-		if i == len(f.blocks) {
-			f.blocks = append(f.blocks, nil)
-		}
-		size := memoryBlock
-		if i == block {
-			size = end
-		}
-		if b := f.blocks[i]; size > len(b) {
-			f.blocks[i] = append(b, make([]byte, size-len(b))...)
+// extend appends p to the file. It divides p only if too much of the last block would otherwise stay unused.
+func (f *memoryFile) extend(p []byte) {
+	whole := len(p)
+	if len(f.blocks) > 0 {
+		last := &f.blocks[len(f.blocks)-1].data
+		if free := cap(*last) - len(*last); free >= len(p) || free > cap(*last)/unusedPart {
+			n := min(free, len(p))
+			*last, p = append(*last, p[:n]...), p[n:]
+			f.size += int64(n)
 		}
 	}
+	if len(p) == 0 {
+		return
+	}
+	further := min(int(min(f.size/unusedPart, maxSharedBlock))/whole, writesPerBlock-1)
+	size := len(p) + further*whole
+	if size > 4*runtimePage { // the runtime allocates whole pages
+		size += -size & (runtimePage - 1)
+	}
+	f.blocks = append(f.blocks, memoryBlock{f.size, append(make([]byte, 0, size), p...)})
+	f.size += int64(len(p))
 }
 
-func (f *memoryFile) Size() (int64, error) {
-	n := len(f.blocks)
-	if n == 0 {
-		return 0, nil
-	}
-	return int64((n-1)*memoryBlock + len(f.blocks[n-1])), nil
-}
+func (f *memoryFile) Size() (int64, error) { return f.size, nil }
 
 func (f *memoryFile) Sync() error  { return nil }
 func (f *memoryFile) Close() error { return nil }

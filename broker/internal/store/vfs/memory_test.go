@@ -12,12 +12,13 @@ import (
 func TestMemoryFile(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	content := rand.NewChaCha8([32]byte{})
+	const span = 64 << 10
 	var f memoryFile
 	var want []byte
 	for range 200 {
-		p := make([]byte, r.IntN(3*memoryBlock))
+		p := make([]byte, r.IntN(3*span))
 		_, _ = content.Read(p)
-		at := r.IntN(len(want) + memoryBlock)
+		at := r.IntN(len(want) + span)
 		if _, err := f.WriteAt(p, int64(at)); err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +33,7 @@ func TestMemoryFile(t *testing.T) {
 		if size, _ := f.Size(); size != int64(len(want)) {
 			t.Fatalf("the size is %d, want %d", size, len(want))
 		}
-		if len(want) > 20*memoryBlock {
+		if len(want) > 20*span {
 			f, want = memoryFile{}, nil
 		}
 	}
@@ -55,5 +56,23 @@ func TestMemoryDirectories(t *testing.T) {
 	names, _ := m.List("s/1")
 	if slices.Sort(names); !slices.Equal(names, []string{"b", "e"}) || len(m.dirs) != 2 {
 		t.Errorf("the directory has %v, and there are %d directories", names, len(m.dirs))
+	}
+}
+
+// The blocks of a file need little more memory than its content, for any mix of short and long writes.
+func TestMemoryFileWastesLittle(t *testing.T) {
+	for _, sizes := range [][]int{{100}, {33 << 10}, {65 << 10}, {1<<20 + 1}, {32 << 10, 600 << 10}, {8, 40 << 10, 100 << 10}} {
+		var f memoryFile
+		p := make([]byte, slices.Max(sizes))
+		for i := 0; f.size < 4<<20; i++ {
+			_, _ = f.WriteAt(p[:sizes[i%len(sizes)]], f.size)
+		}
+		var capacity int64
+		for _, b := range f.blocks {
+			capacity += int64(cap(b.data))
+		}
+		if capacity > f.size+f.size/8 {
+			t.Errorf("writes of %v bytes: %d bytes of memory for a file of %d", sizes, capacity, f.size)
+		}
 	}
 }
