@@ -34,3 +34,16 @@ func TestReadChunksAreNotReused(t *testing.T) {
 		}
 	}
 }
+
+// Large chunks take several places, so that the cache stays small.
+func TestCacheHasFewLargeChunks(t *testing.T) {
+	s := mustOpen(t, Config{FS: vfs.Memory(), Volatile: true})
+	st := s.Create("S", Limits{}, nil)
+	payload := make([]byte, 3*bytesPerPlace)
+	for range cachedChunks / 2 {
+		st.Append(1, []byte("a"), nil, payload)
+	}
+	if n := len(s.cache.chunks); n != cachedChunks/4 {
+		t.Errorf("%d chunks are cached, want %d", n, cachedChunks/4)
+	}
+}
