@@ -50,9 +50,11 @@ func (c *cutConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// Close never fails. After cancel, a client that is just reading may close the connection before the test does.
 func (c *cutConn) Close() error {
 	c.cancel()
-	return c.Conn.Close()
+	_ = c.Conn.Close()
+	return nil
 }
 
 func newCutReader(t *testing.T, url string, dial func(context.Context, string, string) (net.Conn, error)) *cutReader {
