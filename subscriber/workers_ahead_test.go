@@ -118,3 +118,21 @@ func TestFetchAheadRefuses(t *testing.T) {
 		}
 	})
 }
+
+// All waiting jobs finish while their acks get lost. None may run again after the reconnect.
+func TestFetchAheadRepeatsAllLostAcks(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		const jobs = 600
+		p.fill(t, "a", jobs, 1)
+		p.dropsAcks.Store(true)
+		var log passLog
+		r, _ := p.program(t, log.handler(taking(t, time.Millisecond)), asWorkers, subscriber.FetchAhead(jobs))
+		time.Sleep(time.Second)
+		p.dropsAcks.Store(false)
+		testenv.Must(t, r.conn.Load().Close())
+		time.Sleep(15 * time.Second)
+		if got, _ := log.get(); len(got) != jobs || !p.isAllAcked(t) {
+			t.Errorf("%d jobs have run %d times", jobs, len(got))
+		}
+	})
+}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// repeatedAcks is the least number of acks that are sent again after a lost connection.
+	// repeatedAcks is the number of acks that the server may have received, but not stored yet.
 	repeatedAcks = 256
 	// ackStoreTime is how long a server may need to store an ack. Older acks are not repeated: an
 	// operator may have reset the consumer since then, and they would finish the repeated jobs.
@@ -24,6 +24,7 @@ type jobs struct {
 	acked []sentAck           // the latest ones; the server may not have stored them
 	// overdue has the jobs that were handed on after JobTimeout, and still occupy a handler.
 	overdue []*unackedMsg
+	maxOpen int // the most jobs that were open at once
 
 	maxSeq          uint64    // no delivery had a higher sequence
 	maxAckedSeq     uint64    // no ack in acked has a higher sequence
@@ -46,6 +47,7 @@ func (j *jobs) add(id storedID, ackSubject string) (isNew bool) {
 	j.maxSeq = max(j.maxSeq, id.seq)
 	_, isOpen := j.open[id]
 	j.open[id] = ackSubject
+	j.maxOpen = max(j.maxOpen, len(j.open))
 	return !isOpen
 }
 
@@ -77,10 +79,10 @@ func (j *jobs) finishOverdue(job *unackedMsg) {
 	j.overdue = slices.DeleteFunc(j.overdue, func(other *unackedMsg) bool { return other == job })
 }
 
-// recordAck keeps an ack, to repeat it.
+// recordAck keeps an ack, to repeat it after a lost connection. All open jobs may finish during that outage.
 func (j *jobs) recordAck(id storedID, ackSubject string, now time.Time) {
-	if len(j.acked) >= 2*repeatedAcks {
-		j.acked = append(j.acked[:0], j.acked[repeatedAcks:]...)
+	if keep := repeatedAcks + j.maxOpen; len(j.acked) >= 2*keep {
+		j.acked = append(j.acked[:0], j.acked[keep:]...)
 	}
 	j.maxAckedSeq = max(j.maxAckedSeq, id.seq)
 	j.acked = append(j.acked, sentAck{unackedMsg{storedID: id, ackSubject: ackSubject}, now})
