@@ -39,3 +39,20 @@ func TestReadsInPlace(t *testing.T) {
 		}
 	}
 }
+
+// A stream on disk can have millions of chunks. A look-up for each of them would stall all streams.
+func TestRemovalOnDiskSkipsTheCache(t *testing.T) {
+	for name, remove := range map[string]func(*Stream){
+		"purge":  func(st *Stream) { st.DropBefore(st.NextSeq()) },
+		"remove": func(st *Stream) { st.store.Remove(st) },
+	} {
+		s := mustOpen(t, Config{FS: vfs.Memory()})
+		st := s.Create("S", Limits{}, nil)
+		st.Append(1, []byte("a"), nil, make([]byte, defaultChunkSize))
+		st.Get(1)
+		remove(st)
+		if n := len(s.cache.chunks); n != 1 {
+			t.Errorf("%s: %d chunks are cached, want 1", name, n)
+		}
+	}
+}
