@@ -9,7 +9,10 @@ import (
 // streamDetail returns the entry for a stream in a report, without configuration and consumers.
 func streamDetail(s *stream) service.StreamDetail {
 	info := s.infoWithoutConfig()
-	return service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(), Mirror: info.Mirror, Sources: info.Sources}
+	capacity := service.CapacitySettings{Storage: s.config.Storage, Retention: s.config.Retention, Discard: s.config.Discard,
+		MaxMessages: s.config.MaxMsgs, MaxBytes: s.config.MaxBytes, MaxPerSubject: s.config.MaxMsgsPerSubject, Sealed: s.config.Sealed}
+	return service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(),
+		Mirror: info.Mirror, Sources: info.Sources, Capacity: capacity}
 }
 
 // consumerDetail returns the entry for a consumer in a report, without configuration.
@@ -18,7 +21,7 @@ func consumerDetail(c *streamConsumer, stream *service.StreamDetail) service.Con
 	info.Cluster = stream.Cluster
 	info.Delivery = service.DeliverySettings{Subject: c.Config.DeliverSubject, MaxAckPending: c.Config.MaxAckPending,
 		Durable: c.Config.Durable, AckPolicy: c.Config.AckPolicy, MaxDeliver: c.Config.MaxDeliver,
-		AckWait: c.Config.AckWait, PriorityPolicy: c.Config.PriorityPolicy}
+		AckWait: c.Config.AckWait, Backoff: c.Config.BackOff, PriorityPolicy: c.Config.PriorityPolicy}
 	return info
 }
 

@@ -23,7 +23,7 @@ func TestOverview(t *testing.T) {
 	first, second, later := snapshotOf(t, "first", all...), snapshotOf(t, "second", all...), snapshotOf(t, "later", all...)
 
 	o := NewSurvey(second, first).Overview("", 1)
-	if o.Status != Critical || !strings.Contains(o.Summary, "1 stuck") || !strings.Contains(o.Summary, "1 former client disconnected in the last hour") {
+	if o.Status != Critical || !strings.Contains(o.Summary, "1 stuck") || !strings.Contains(o.Summary, "1 lost subscriber") {
 		t.Errorf("%v: %s", o.Status, o.Summary)
 	}
 	if got := names(o); got != "billing-2 stuck" || o.Matching < 5 || o.States[stuck] != 1 {
@@ -51,7 +51,7 @@ func TestOverviewOfAFullServer(t *testing.T) {
 	}{
 		{quota{99, 100}, Note, "No clients are connected"},
 		{quota{101, -1}, Note, "No clients are connected"},
-		{quota{101, 100}, Critical, "No clients are connected: server n1 has reached its storage limit for streams"},
+		{quota{101, 100}, Critical, "No clients are connected: 1 stream fault"},
 	} {
 		snapshot := SnapshotOf(Server{Name: "n1", Streams: []Stream{{Name: "S", serverQuota: c.quota}}})
 		if o := NewSurvey(snapshot, nil).Overview("", 1); o.Status != c.level || o.Summary != c.summary {
@@ -133,10 +133,10 @@ func TestOverviewListsInboxesLast(t *testing.T) {
 	}
 }
 
-// Names are in one line, without control characters, and cut to maxLabel.
+// Names are in one line, without control characters, and cut to maxOnPage.
 func TestOverviewOfNames(t *testing.T) {
-	given := []string{"<script>alert(1)</script>", "\x1b[31mred\x1b[0m\r\n", strings.Repeat("ü", 10000), "\u202egnp.exe"}
-	want := []string{given[0], `\x1b[31mred\x1b[0m\r\n`, strings.Repeat("ü", maxLabel-1) + "…", `\u202egnp.exe`}
+	given := []string{"<script>alert(1)</script>", "\x1b[31mred\x1b[0m\r\n", strings.Repeat("ü", 10000), "\u202egnp.exe", `CORP\\host\new`}
+	want := []string{given[0], `\x1b[31mred\x1b[0m\r\n`, strings.Repeat("ü", maxOnPage-1) + "…", `\u202egnp.exe`, given[4]}
 	o := NewSurvey(manyClients(noon, len(given), func(i int, c *Client) {
 		c.Name, c.User, c.Subs[0].Subject, c.Subs[0].Queue = given[i], given[i], given[i], given[i]
 	}), nil).Overview("", 10)
@@ -200,7 +200,7 @@ func TestLosses(t *testing.T) {
 			c.Stop, c.Reason = &long, "Slow Consumer (Pending Bytes)"
 		}
 	}), nil).Overview("", 0)
-	if o.Summary != "98 clients: 50 former clients disconnected in the last hour and did not reconnect" || o.Status != Warning {
+	if o.Summary != "98 clients: 50 lost subscribers" || o.Status != Critical {
 		t.Error(o.Summary)
 	}
 	if l := o.Losses; len(l) != 2 || l[0].Clients != 100 || l[0].Back != 50 || len(l[0].Names) != maxLossNames || l[1].Clients != 1 || l[1].Names[0] != "c151" {

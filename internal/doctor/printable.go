@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// maxLabel is the maximum length of a longer text, or of a name or subject on the page, in characters.
+// maxLabel is the maximum length of a longer text, in characters.
 const maxLabel = 100
 
 // maxName is the maximum length of a name, in characters.
@@ -26,6 +26,14 @@ func printableUpTo(text string, max int) string {
 	}
 	quoted := strconv.Quote(text)
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
+}
+
+// maxOnPage is the maximum length of a name or subject on the web page, in characters.
+const maxOnPage = 256
+
+// onPage is like printable, for the web page. It has room for long names, and leaves a backslash as it is.
+func onPage(text string) string {
+	return strings.ReplaceAll(printableUpTo(text, maxOnPage), `\\`, `\`)
 }
 
 // shortServerName returns the server's name. If the name is a generated ID, which has 56 characters and

@@ -21,6 +21,17 @@ const (
 // rank orders the levels for a report. A known problem is more important than an open question.
 func (l Level) rank() int { return [...]int{Note: 0, Unknown: 1, Warning: 2, Critical: 3}[l] }
 
+// worstFirst compares levels for sorting.
+func worstFirst(a, b Level) int { return b.rank() - a.rank() }
+
+// worse returns the more important level.
+func worse(a, b Level) Level {
+	if b.rank() > a.rank() {
+		return b
+	}
+	return a
+}
+
 var levelNames = [...]string{"ok", "warning", "critical", "unknown"} // by Level
 
 // MarshalText implements encoding.TextMarshaler: ok, warning, critical or unknown.
@@ -74,6 +85,7 @@ const (
 	kindNear      = "near"      // a subscription nearly matches
 	kindAccount   = "account"   // a subscription in another account
 	kindStream    = "stream"    // a stream that stores the messages
+	kindStorage   = "storage"   // the broker cannot store messages; only on its own page
 	kindConsumer  = "consumer"  // a stream's consumer that does not deliver
 	kindLogin     = "login"     // a login failed
 	kindIdle      = "idle"      // clients without any subscription

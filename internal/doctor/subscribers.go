@@ -153,18 +153,26 @@ func (d *diagnosis) serversOfGroups(found []subscribed) map[queueGroup][]string 
 	return servers
 }
 
-// checkState reports a connection that is deaf, stuck or slow. isCovered means that another connection of the client
-// gets the same messages, and is neither deaf nor stuck.
+// checkState reports a connection that is deaf, stuck or slow.
 func (d *diagnosis) checkState(conn subscribed, isCovered bool) {
-	c, matching, state, why := conn.client, conn.matching, conn.state, conn.why
-	matching[0].State = state
+	conn.matching[0].State = conn.state
+	isInGroup := slices.ContainsFunc(conn.matching, func(s Subscriber) bool { return s.Queue != "" })
+	if f := stateFinding(conn.client.name(), conn.state, conn.why, isInGroup, isCovered); f.Level > Note {
+		f.Client = &conn.matching[0]
+		d.add(f)
+	}
+}
+
+// stateFinding returns the finding for a result of stateOf, or the zero value if that is no fault. isCovered means that
+// another connection of the client gets the same messages, and is neither deaf nor stuck.
+func stateFinding(name, state, why string, isInGroup, isCovered bool) Finding {
 	// The Kind of such a finding is the state itself, such as "deaf".
-	f := Finding{Level: Critical, Kind: state, Client: &matching[0], Text: c.name() + " " + why}
+	f := Finding{Level: Critical, Kind: state, Text: name + " " + why}
 	switch state {
 	case deaf:
-		f.Text = c.name() + " is stale: it " + why
+		f.Text = name + " is stale: it " + why
 		f.Remedy = "check its program, its host and the network"
-		if slices.ContainsFunc(matching, func(s Subscriber) bool { return s.Queue != "" }) {
+		if isInGroup {
 			f.Remedy += "; until the server disconnects it, the server sends it part of the queue group's messages, and they are lost"
 		}
 		if isCovered {
@@ -177,8 +185,8 @@ func (d *diagnosis) checkState(conn subscribed, isCovered bool) {
 		}
 	case slow:
 		f.Level, f.Remedy = Warning, "it receives messages late, and the server disconnects it if too much is queued: make it faster, or add members to its queue group"
+	default:
+		return Finding{}
 	}
-	if state == deaf || state == stuck || state == slow {
-		d.add(f)
-	}
+	return f
 }

@@ -57,7 +57,7 @@ func TestSuccessors(t *testing.T) {
 				server.Clients = append(server.Clients, c)
 			}
 			s := SnapshotOf(server)
-			if got := NewSurvey(s, nil).notReconnected; got != tc.missing {
+			if got := len(NewSurvey(s, nil).faults); got != tc.missing {
 				t.Errorf("%s, Vigil %t: the page misses %d clients, want %d", tc.name, isVigil, got, tc.missing)
 			}
 			r := Diagnose("orders.new", "", s, nil)

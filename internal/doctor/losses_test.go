@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// subscriberTo returns an open connection that began 10 s before noon.
+func subscriberTo(name string, subjects ...string) Client {
+	c := Client{Name: name, IP: "10.0.0.1", Start: noon.Add(-10 * time.Second), Active: noon, NumSubs: len(subjects)}
+	for _, subject := range subjects {
+		c.Subs = append(c.Subs, Subscription{Subject: subject})
+	}
+	return c
+}
+
+func closedAgo(ago time.Duration, reason string, c Client) Client {
+	c.Start, c.Active, c.Stop, c.Reason = noon.Add(-ago-time.Minute), noon.Add(-ago-time.Second), new(noon.Add(-ago)), reason
+	return c
+}
+
+func overviewOf(clients ...Client) *Overview {
+	for i := range clients {
+		clients[i].CID = uint64(i + 1)
+	}
+	return NewSurvey(SnapshotOf(Server{ID: "S", Now: noon, Vigil: true, Clients: clients}), nil).Overview("", 1)
+}
+
+func TestLostSubscriberOnThePage(t *testing.T) {
+	billing := func(subjects ...string) Client { return subscriberTo("billing", subjects...) }
+	stale := func(subjects ...string) Client {
+		return closedAgo(time.Minute, "Stale Connection", billing(subjects...))
+	}
+	unlisted := billing("prices")
+	unlisted.NumSubs = 5000
+	for _, tc := range []struct {
+		name    string
+		clients []Client
+		want    Level
+		back    int
+	}{
+		{"a publisher has its name", []Client{stale("orders"), billing()}, Critical, 0},
+		{"one of two subjects", []Client{stale("orders", "prices"), billing("orders")}, Critical, 0},
+		{"all subjects", []Client{stale("orders", "prices"), billing("prices", "orders")}, Note, 1},
+		{"a new inbox", []Client{stale("orders", "_INBOX.a.*"), billing("orders", "_INBOX.b.*")}, Note, 1},
+		{"a custom inbox", []Client{stale("orders", "app.jR3vK8wQ1xZp5LmN7aB2cD.*"), billing("orders")}, Note, 1},
+		{"a long word", []Client{stale("orders", "orderCreatedByCustomer"), billing("orders")}, Critical, 0},
+		{"a successor with unlisted subjects", []Client{stale("orders"), unlisted}, Note, 1},
+		{"a stream's reader", []Client{stale("_INBOX.a")}, Critical, 0},
+		{"a killed requester", []Client{closedAgo(time.Minute, "Read Error", billing("_INBOX.a.*"))}, Note, 0},
+		{"a publisher", []Client{stale()}, Note, 0},
+		{"a refused login", []Client{closedAgo(time.Minute, "Authentication Failure", billing("orders"))}, Warning, 0},
+		{"long ago", []Client{closedAgo(2*maxDisconnectAge, "Stale Connection", billing("orders"))}, Note, 0},
+	} {
+		o := overviewOf(tc.clients...)
+		isNamed := len(o.Findings) == 1 && strings.HasPrefix(o.Findings[0].Text, "billing disconnected")
+		if o.Status != tc.want || isNamed != (tc.want > Note) || o.Losses[0].Level != tc.want || o.Losses[0].Back != tc.back {
+			t.Errorf("%s: %s, %+v, %+v", tc.name, o.Summary, o.Findings, o.Losses)
+		}
+	}
+}
+
+// Later losses without a fault displace neither the entry of a lost subscriber nor its name.
+func TestLossesAreSortedAndCounted(t *testing.T) {
+	long := strings.Repeat("x", 2*maxName)
+	clients := []Client{
+		closedAgo(time.Hour, "Stale Connection", subscriberTo(long+"1", "orders")),
+		closedAgo(time.Hour, "Stale Connection", subscriberTo(long+"2", "orders")),
+	}
+	for i := range maxLossNames {
+		clients = append(clients, closedAgo(time.Hour-time.Second, "Stale Connection", subscriberTo(fmt.Sprint("shop", i))))
+	}
+	for i := range maxLosses + 4 {
+		clients = append(clients, closedAgo(time.Duration(i)*time.Minute, "Read Error", subscriberTo("tool")))
+	}
+	o := overviewOf(clients...)
+	if l := o.Losses[0]; l.Names[0] != long+"1" || l.Names[1] != long+"2" || l.Clients != 2+maxLossNames || o.MoreLosses != 5 {
+		t.Errorf("%+v, and %d more", l, o.MoreLosses)
+	}
+	if len(o.Findings) != 2 || !strings.HasPrefix(o.Findings[1].Text, long+"2 ") {
+		t.Errorf("%+v", o.Findings)
+	}
+}
