@@ -12,6 +12,7 @@ import (
 type renaming struct {
 	oldPath    *regexp.Regexp // the old path, where it is followed by a package's directory or a version
 	moduleLine *regexp.Regexp // the module line of a go.mod file
+	dependency *regexp.Regexp // the old path in the go.mod file of a module within, which requires and replaces it
 	newPath    string
 }
 
@@ -31,6 +32,7 @@ func newRenaming(oldPath, newPath string, directories []string) *renaming {
 	return &renaming{
 		oldPath:    regexp.MustCompile(`(^|[^\w./~-])` + old + `(/(?:` + strings.Join(names, "|") + `)\b|/"|@v\d)`),
 		moduleLine: regexp.MustCompile(`(?m)^module ` + old + `(/.*)?$`),
+		dependency: regexp.MustCompile(`(?m)^(require |replace |\t)` + old + ` `),
 		newPath:    newPath,
 	}
 }
@@ -47,6 +49,7 @@ func (r *renaming) apply(name string, text []byte) ([]byte, error) {
 	switch {
 	case strings.HasSuffix(name, "go.mod"):
 		text = r.moduleLine.ReplaceAll(text, []byte("module "+r.newPath+"$1"))
+		text = r.dependency.ReplaceAll(text, []byte("${1}"+r.newPath+" "))
 	case strings.HasSuffix(name, ".md"):
 		text = unpublished.ReplaceAll(text, []byte("$1"))
 	}

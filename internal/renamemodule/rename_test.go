@@ -12,6 +12,8 @@ func TestRenaming(t *testing.T) {
 	for _, tc := range []struct{ name, file, from, text, want string }{
 		{"go.mod", "go.mod", "beacon", "module beacon\n\ngo 1.26\n", "module example.com/me/beacon\n\ngo 1.26\n"},
 		{"a module within", "tools/go.mod", "beacon", "module beacon/tools\n", "module example.com/me/beacon/tools\n"},
+		{"a module that requires it", "a/go.mod", "beacon", "tool beacon/cmd/beacon\nrequire (\n\tbeacon v0.0.0\n\tbeacons v1.0.0\n)\nreplace beacon => ..\n",
+			"tool example.com/me/beacon/cmd/beacon\nrequire (\n\texample.com/me/beacon v0.0.0\n\tbeacons v1.0.0\n)\nreplace example.com/me/beacon => ..\n"},
 		{"imports, in order", "a.go", "beacon", "package beacon\n\nimport (\n\t\"github.com/a/b\"\n\t\"beacon/broker\"\n)\n",
 			"package beacon\n\nimport (\n\t\"example.com/me/beacon/broker\"\n\t\"github.com/a/b\"\n)\n"},
 		{"a prefix", "a.go", "beacon", "package a\n\nvar ours = \"beacon/\" + \"beacon\"\n", "package a\n\nvar ours = \"example.com/me/beacon/\" + \"beacon\"\n"},

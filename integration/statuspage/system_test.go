@@ -1,0 +1,212 @@
+//go:build slow
+
+package statuspage_test
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	natsjs "github.com/nats-io/nats.go/jetstream"
+
+	"vigil/broker"
+	"vigil/broker/jetstream"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/commands"
+	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testenv/rawconn"
+)
+
+type serverKind string
+
+const (
+	vigilBroker serverKind = "broker"
+	natsServer  serverKind = "nats-server" // its page is that of vigil doctor --serve
+)
+
+// settings are those of a server. The zero value of a field is the server's default.
+type settings struct {
+	pingInterval time.Duration
+	pingMax      int
+	maxPending   int
+	maxDisk      int64
+	tls          *tls.Config
+	password     string // of the user ann
+
+	// Only for the broker.
+	diskReserve int64
+	leafPort    *broker.LeafPort
+	leafRemotes []broker.LeafRemote
+}
+
+// system is a server with its status page.
+type system struct {
+	t       *testing.T
+	browser *browser
+	kind    serverKind
+
+	// Set by start.
+	url, page   string
+	monitorPort int
+	stop        func()
+}
+
+const maxControlLine = 32 << 10 // for very long names
+
+// start starts the server. After stop, it starts another one for the same page.
+func (s *system) start(with settings) {
+	s.t.Helper()
+	if s.monitorPort == 0 {
+		s.monitorPort = testenv.Port(s.t)
+	}
+	monitor := fmt.Sprint("http://127.0.0.1:", s.monitorPort)
+	if s.kind == vigilBroker {
+		s.startBroker(with)
+		s.page = monitor
+		return
+	}
+	s.startNATSServer(with)
+	if s.page == "" {
+		s.startDoctor(monitor)
+	}
+}
+
+func (s *system) startBroker(with settings) {
+	s.t.Helper()
+	config := broker.Config{
+		Host: "127.0.0.1", Port: broker.RandomPort, MonitorPort: s.monitorPort, MaxControlLine: maxControlLine, AuthTimeout: testenv.Patience,
+		PingInterval: with.pingInterval, PingMax: with.pingMax, MaxPending: with.maxPending, LeafPort: with.leafPort, LeafRemotes: with.leafRemotes,
+		Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: s.t.TempDir(), MaxDisk: with.maxDisk, DiskReserve: with.diskReserve})},
+	}
+	if with.tls != nil {
+		config.TLS = &broker.TLS{Config: with.tls, Timeout: testenv.Patience}
+	}
+	if with.password != "" {
+		config.Users = []broker.User{{Name: "ann", Proof: broker.Password(with.password)}}
+	}
+	b := testenv.MustGet[*broker.Broker](s.t)(broker.Start(config))
+	s.url, s.stop = b.URL(), func() { _ = b.Shutdown(context.Background()) }
+	s.t.Cleanup(s.stop)
+}
+
+func (s *system) startNATSServer(with settings) {
+	s.t.Helper()
+	options := server.Options{
+		HTTPHost: "127.0.0.1", HTTPPort: s.monitorPort, MaxControlLine: maxControlLine, AuthTimeout: testenv.Patience.Seconds(),
+		PingInterval: with.pingInterval, MaxPingsOut: with.pingMax, MaxPending: int64(with.maxPending),
+		JetStream: true, StoreDir: s.t.TempDir(), JetStreamMaxStore: with.maxDisk, JetStreamMaxMemory: 64 << 20,
+		TLSConfig: with.tls, TLSTimeout: testenv.Patience.Seconds(),
+	}
+	if with.maxDisk == 0 {
+		options.JetStreamMaxStore = 1 << 30
+	}
+	if with.password != "" {
+		options.Username, options.Password = "ann", with.password
+	}
+	n := natsserver.Start(s.t, options)
+	s.url, s.stop = n.ClientURL(), func() { natsserver.Stop(n) }
+}
+
+func (s *system) startDoctor(monitors ...string) {
+	s.t.Helper()
+	// No longer timeout: the page would then keep the data of a slow query for ten times as long.
+	doctor := exec.CommandContext(s.t.Context(), commands.Path(s.t, "vigil"), "doctor", "--serve", "127.0.0.1:0", "--monitor", strings.Join(monitors, ","))
+	out, err := doctor.StdoutPipe()
+	testenv.Must(s.t, err)
+	testenv.Must(s.t, doctor.Start())
+	s.t.Cleanup(func() { _ = doctor.Wait() }) // an error, because the end of the test kills it
+	s.page = strings.TrimSpace(testenv.MustGet[string](s.t)(bufio.NewReader(out).ReadString('\n')))
+}
+
+func (s *system) open() *tab {
+	s.t.Helper()
+	return s.browser.open(s.t, s.page)
+}
+
+// openBehindProxy opens the page at a reverse proxy, which serves it below the path /vigil, and delays each answer.
+func (s *system) openBehindProxy(delay time.Duration) *tab {
+	s.t.Helper()
+	proxy := httputil.NewSingleHostReverseProxy(testenv.MustGet[*url.URL](s.t)(url.Parse(s.page)))
+	proxy.Transport = &http.Transport{DisableKeepAlives: true}
+	front := httptest.NewServer(http.StripPrefix("/vigil", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, ".json") {
+			time.Sleep(delay) // the time on the network
+		}
+		proxy.ServeHTTP(w, r)
+	})))
+	s.t.Cleanup(front.Close)
+	return s.browser.open(s.t, front.URL+"/vigil")
+}
+
+// connect connects a client that has subscribed to the subjects.
+func (s *system) connect(name string, subjects ...string) *nats.Conn {
+	s.t.Helper()
+	nc := testenv.MustGet[*nats.Conn](s.t)(natsclient.Connect(s.url, nats.Name(name)))
+	s.t.Cleanup(nc.Close)
+	for _, subject := range subjects {
+		_, err := nc.Subscribe(subject, func(*nats.Msg) {})
+		testenv.Must(s.t, err)
+	}
+	testenv.Must(s.t, nc.FlushTimeout(testenv.Patience))
+	return nc
+}
+
+// connectFrozen connects a subscriber that then reads nothing, and so answers no PING.
+func (s *system) connectFrozen(name, subject string) {
+	s.t.Helper()
+	rawconn.Dial(s.t, s.url).Exchange(s.t, fmt.Sprintf("CONNECT {\"name\":%q,\"verbose\":false}\r\nSUB %s 1\r\nPING\r\n", name, subject), "PONG")
+}
+
+func (s *system) connectWorkers(n int) {
+	s.t.Helper()
+	for i := range n {
+		s.connect(fmt.Sprint("worker-", i), "orders.*")
+	}
+}
+
+// streams is a client of the server's streams.
+type streams struct {
+	t  *testing.T
+	js natsjs.JetStream
+}
+
+func (s *system) streams() streams {
+	s.t.Helper()
+	return streams{s.t, testenv.MustGet[natsjs.JetStream](s.t)(natsjs.New(s.connect("shop"), natsjs.WithDefaultTimeout(testenv.Patience)))}
+}
+
+// add creates a stream, and stores messages with the stream's name as their subject.
+func (s streams) add(config natsjs.StreamConfig, messages int) {
+	s.t.Helper()
+	config.Storage = natsjs.MemoryStorage
+	_, err := s.js.CreateStream(s.t.Context(), config)
+	testenv.Must(s.t, err)
+	for range messages {
+		_, err := s.js.Publish(s.t.Context(), config.Name, []byte("order"))
+		testenv.Must(s.t, err)
+	}
+}
+
+// addConsumer creates a consumer, and fetches messages without acknowledging them.
+func (s streams) addConsumer(stream string, config natsjs.ConsumerConfig, fetch int) {
+	s.t.Helper()
+	config.AckWait = cmp.Or(config.AckWait, time.Hour)
+	consumer := testenv.MustGet[natsjs.Consumer](s.t)(s.js.CreateConsumer(s.t.Context(), stream, config))
+	for range fetch {
+		_, err := consumer.Next(natsjs.FetchMaxWait(testenv.Patience))
+		testenv.Must(s.t, err)
+	}
+}
