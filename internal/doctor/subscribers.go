@@ -163,7 +163,7 @@ func (d *diagnosis) checkState(conn subscribed, isCovered bool) {
 	}
 }
 
-// stateFinding returns the finding for a result of stateOf, or the zero value if that is no fault. isCovered means that
+// stateFinding returns the finding for a result of stateOf, or the zero value for a healthy client. isCovered means that
 // another connection of the client gets the same messages, and is neither deaf nor stuck.
 func stateFinding(name, state, why string, isInGroup, isCovered bool) Finding {
 	// The Kind of such a finding is the state itself, such as "deaf".

@@ -1,7 +1,9 @@
 package monitor
 
 import (
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"vigil/broker/internal/service"
@@ -19,5 +21,43 @@ func TestPageShowsABrokenStore(t *testing.T) {
 	m.addStreams(&server)
 	if !slices.Equal(server.StreamProblems, []string{"broken"}) {
 		t.Errorf("problems: %q", server.StreamProblems)
+	}
+}
+
+// oneAccount is a Source with the streams of one account.
+type oneAccount struct {
+	patient
+	report service.AccountReport
+}
+
+func (a oneAccount) Streams(service.StreamQuery) *service.StreamReport {
+	return &service.StreamReport{Accounts: []service.AccountReport{a.report}}
+}
+
+func TestPageGetsTheFaultsOfStreams(t *testing.T) {
+	failing := service.SourceInfo{Name: "O", Error: errors.New("stream not found")}
+	for want, stream := range map[string]service.StreamDetail{
+		"max_msgs":               {State: service.StreamState{Messages: 5}, Capacity: service.CapacitySettings{Discard: "new", MaxMessages: 5}},
+		"streams of its account": {Capacity: service.CapacitySettings{Storage: "memory"}},
+		"from stream O":          {Mirror: &failing},
+		"stream not found":       {Sources: []service.SourceInfo{{Name: "A"}, failing}},
+	} {
+		account := service.AccountReport{StreamUsage: service.StreamUsage{Memory: 100, ReservedMemory: 100}, Streams: []service.StreamDetail{stream}}
+		m := &Monitor{source: oneAccount{report: account}}
+		var server doctor.Server
+		m.addStreams(&server)
+		o := doctor.NewSurvey(doctor.SnapshotOf(server), nil).Overview("", 1)
+		if len(o.Findings) != 1 || !strings.Contains(o.Findings[0].Text, want) {
+			t.Errorf("want %q in %+v", want, o.Findings)
+		}
+	}
+}
+
+func TestPageCompletesTheSubscriptionsOfSuccessors(t *testing.T) {
+	list := func(limit int) []Sub { return make([]Sub, limit) }
+	first, second := &doctor.Client{CID: 1, NumSubs: extraSubs}, &doctor.Client{CID: 2, NumSubs: someSubs + 1}
+	completeSubs([]*doctor.Client{first, second}, []*Conn{{CID: 1, SomeSubs: list}, {CID: 2, SomeSubs: list}})
+	if len(first.Subs) != extraSubs || len(second.Subs) != 0 {
+		t.Errorf("got %d and %d subscriptions, want only the first client's %d", len(first.Subs), len(second.Subs), extraSubs)
 	}
 }
