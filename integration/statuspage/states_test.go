@@ -34,7 +34,7 @@ func testStaleSubscriber(s *system) {
 	p.expectFit(phoneWindow)
 	p.picture("lost-phone")
 
-	s.connect(first) // the name alone is no return
+	s.connect(first) // without its subject, this is no return
 	s.connect(second, "invoices.new")
 	p.poll("only the first subscriber is lost", func() bool {
 		text := p.text("main")
@@ -95,7 +95,7 @@ func testStuckConsumers(s *system) {
 	)
 	p.awaitText("h1", "^1 client: 4 stuck consumers$")
 	// The backlog includes the messages that are not acknowledged, as in vigil stream info.
-	p.awaitText("#streamRows", `busy\D*23\b`, `paused\D*23\b`, `full\D*23\b`)
+	p.awaitText("#streamRows", `busy\D*23\D* 1 not acknowledged`, `paused\D*23\b`, `full\D*23\b`)
 	p.picture("consumers")
 	p.expectFit(phoneWindow)
 	p.picture("consumers-phone")

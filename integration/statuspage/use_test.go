@@ -70,8 +70,8 @@ func testServerStops(s *system) {
 	p := s.open()
 	s.stop()
 	p.awaitText("h1", "^No answer since ")
-	reason := "has not answered"
-	if s.kind == natsServer { // only the doctor is left to give a reason
+	reason := "the connection failed"
+	if s.kind == natsServer { // the doctor still answers, and has the error
 		reason = "refused"
 	}
 	p.awaitText("#notice", reason)
