@@ -55,10 +55,13 @@ func (s *Snapshot) disconnects() (list []disconnect) {
 
 // UnlistedSuccessors returns the open connections that may replace a lost one, and whose Subs are incomplete.
 // Only their other subscriptions can show whether the client has its subjects again.
-func (s *Snapshot) UnlistedSuccessors() (clients []*Client) {
-	earliest := make(map[string]time.Time) // the last sign of life of a lost connection, by identity
+func (s *Snapshot) UnlistedSuccessors() []*Client { return s.unlistedSuccessors((*Client).account) }
+
+// unlistedSuccessors returns those UnlistedSuccessors that have the same key as the lost connection.
+func (s *Snapshot) unlistedSuccessors(keyOf func(*Client) string) (clients []*Client) {
+	earliest := make(map[string]time.Time) // the last sign of life of a lost connection, by key
 	for _, lost := range s.disconnects() {
-		key, at := identity(lost.client), lost.server.lastSignOfLife(lost.client)
+		key, at := keyOf(lost.client), lost.server.lastSignOfLife(lost.client)
 		if known, ok := earliest[key]; !ok || at.Before(known) {
 			earliest[key] = at
 		}
@@ -69,7 +72,7 @@ func (s *Snapshot) UnlistedSuccessors() (clients []*Client) {
 			if c.Stop != nil || c.NumSubs <= len(c.Subs) {
 				continue
 			}
-			if at, ok := earliest[identity(c)]; ok && !c.Start.Before(at) {
+			if at, ok := earliest[keyOf(c)]; ok && !c.Start.Before(at) {
 				clients = append(clients, c)
 			}
 		}
@@ -124,7 +127,7 @@ func (lost *disconnect) neededSubs() []Subscription {
 type returns struct {
 	results     outcomes
 	isConnected map[string]bool         // by owner
-	isUnlisted  map[string]bool         // identities of UnlistedSuccessors
+	isUnlisted  map[string]bool         // identities of lost connections that have an unlisted successor
 	subscribers map[string][]Subscriber // open subscriptions to the subjects of refused connections, by subject
 }
 
@@ -139,10 +142,12 @@ func (d *diagnosis) findReturns(disconnects []disconnect) returns {
 			}
 		}
 	}
-	r.results = d.current.findOutcomes(d.owners, func(c *Client) []string {
+	results, rest := d.current.findOutcomes(d.owners, func(c *Client) []string {
 		return c.subjectsWith(func(subject string) bool { return isLost[subject] })
 	})
-	for _, c := range d.current.UnlistedSuccessors() {
+	results.addReplacements(rest, d.owners)
+	r.results = results
+	for _, c := range d.current.unlistedSuccessors(identity) {
 		r.isUnlisted[identity(c)] = true
 	}
 	for i := range d.current.Servers {

@@ -35,6 +35,11 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 	}
 	unlisted := billing("prices")
 	unlisted.NumSubs = 5000
+	old, foreign := subscriberTo("audit", "orders"), subscriberTo("pod-2", "orders")
+	old.Start, foreign.Account = noon.Add(-time.Hour), "OTHER"
+	tool := closedAgo(time.Second, "Client Closed", subscriberTo("tool", "orders"))
+	tool.Start = noon.Add(-10 * time.Second)
+	oldEnded := closedAgo(20*time.Second, "Client Closed", old)
 	for _, tc := range []struct {
 		name    string
 		clients []Client
@@ -44,6 +49,14 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 		{"a publisher has its name", []Client{stale("orders"), billing()}, Critical, 0},
 		{"one of two subjects", []Client{stale("orders", "prices"), billing("orders")}, Critical, 0},
 		{"all subjects", []Client{stale("orders", "prices"), billing("prices", "orders")}, Note, 1},
+		{"a new name", []Client{stale("orders"), subscriberTo("pod-2", "orders")}, Note, 1},
+		{"a new name with one of two subjects", []Client{stale("orders", "prices"), subscriberTo("pod-2", "orders")}, Critical, 0},
+		{"a second subscriber", []Client{stale("orders"), old}, Critical, 0},
+		{"a second subscriber restarts", []Client{stale("orders"), oldEnded, subscriberTo("audit", "orders")}, Critical, 0},
+		{"another account", []Client{stale("orders"), foreign}, Critical, 0},
+		{"a tool has run", []Client{stale("orders"), tool}, Critical, 0},
+		{"another lost subscriber is back", []Client{stale("orders"),
+			closedAgo(time.Minute+time.Second, "Stale Connection", old), subscriberTo("audit", "orders")}, Critical, 1},
 		{"a new inbox", []Client{stale("orders", "_INBOX.a.*"), billing("orders", "_INBOX.b.*")}, Note, 1},
 		{"a custom inbox", []Client{stale("orders", "app.jR3vK8wQ1xZp5LmN7aB2cD.*"), billing("orders")}, Note, 1},
 		{"a long word", []Client{stale("orders", "orderCreatedByCustomer"), billing("orders")}, Critical, 0},
@@ -59,6 +72,17 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 		if o.Status != tc.want || isNamed != (tc.want > Note) || o.Losses[0].Level != tc.want || o.Losses[0].Back != tc.back {
 			t.Errorf("%s: %s, %+v, %+v", tc.name, o.Summary, o.Findings, o.Losses)
 		}
+	}
+}
+
+// The broker must list all subscriptions of a replacement that has a new name.
+func TestUnlistedSuccessorWithNewName(t *testing.T) {
+	pod := subscriberTo("pod-2", "prices")
+	pod.CID, pod.NumSubs = 2, 100
+	lost := closedAgo(time.Minute, "Stale Connection", subscriberTo("pod-1", "orders"))
+	s := SnapshotOf(Server{ID: "S", Now: noon, Vigil: true, Clients: []Client{lost, pod}})
+	if got := s.UnlistedSuccessors(); len(got) != 1 || len(NewSurvey(s, nil).faults) != 1 {
+		t.Errorf("%d unlisted successors, faults: %+v", len(got), NewSurvey(s, nil).faults)
 	}
 }
 
