@@ -3,6 +3,7 @@
 package nofalsealarm_test
 
 import (
+	"net"
 	"testing"
 	"time"
 
@@ -16,6 +17,17 @@ import (
 	"vigil/internal/testenv/natsclient"
 	"vigil/subscriber"
 )
+
+// testDialer closes its sockets at the end of the test. After Close, the guard would keep one for 2 minutes, in case the host returns.
+type testDialer struct{ t *testing.T }
+
+func (d testDialer) Dial(network, address string) (net.Conn, error) {
+	nc, err := new(net.Dialer).DialContext(d.t.Context(), network, address)
+	if err == nil {
+		d.t.Cleanup(func() { nc.Close() })
+	}
+	return nc, err
+}
 
 // A full link of 1 Mbit/s must not look like a dead server to nats.go with the guard, whether it receives or publishes
 // as fast as it can. If the host then vanishes, the guard still detects it soon.
@@ -48,7 +60,7 @@ func TestGuardOverNarrowLink(t *testing.T) {
 				host, err := h.Site.Host()
 				testenv.Must(t, err)
 				var diary rig.EventLog
-				nc, err := natsclient.Connect(h.URL(), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: diary.Add}))
+				nc, err := natsclient.Connect(h.URL(), nats.SetCustomDialer(testDialer{t}), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: diary.Add}))
 				testenv.Must(t, err)
 				t.Cleanup(nc.Close)
 				testenv.Must(t, host.Impair(way.to, fault.Impairment{Rate: 1e6, Queue: 30_000}))

@@ -57,7 +57,9 @@ func nothingLeft(before map[string]int) error {
 	if left := children(os.Getpid()); len(left) > 0 {
 		err = errors.Join(err, fmt.Errorf("children left: %v", left))
 	}
-	if more := increased(before, descriptors()); len(more) > 0 {
+	// After a Close in a cut, a timer closes the guard's socket, and no goroutine shows that it is still open.
+	var more map[string]int
+	if !testenv.Poll(func() bool { more = increased(before, descriptors()); return len(more) == 0 }) {
 		err = errors.Join(err, fmt.Errorf("descriptors left: %v", more))
 	}
 	return err
