@@ -122,7 +122,6 @@ func (s *system) startNATSServer(with settings) {
 
 func (s *system) startDoctor(monitors ...string) {
 	s.t.Helper()
-	// No longer timeout: the page would then keep the data of a slow query for ten times as long.
 	doctor := exec.CommandContext(s.t.Context(), commands.Path(s.t, "vigil"), "doctor", "--serve", "127.0.0.1:0", "--monitor", strings.Join(monitors, ","))
 	out, err := doctor.StdoutPipe()
 	testenv.Must(s.t, err)
