@@ -39,8 +39,9 @@ var (
 	noRoute = &outage{name: "no-route", steps: []step{
 		{0, (*stage).removeRoute}, {37 * second, (*stage).restoreRoute},
 	}}
+	// For a quiet program, those times count from the server's first PING, which comes up to 10 s after the cut.
 	serverCloses = &outage{name: "server-closes-in-a-cut", serverPings: 5 * second, steps: []step{
-		{0, (*stage).cut}, {37 * second, (*stage).heal},
+		{0, (*stage).cut}, {45 * second, (*stage).heal},
 	}}
 	secondCut = &outage{name: "second-cut", steps: []step{
 		{0, (*stage).cut}, {18 * second, (*stage).heal}, {24 * second, (*stage).cut}, {37 * second, (*stage).heal},
