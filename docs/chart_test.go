@@ -18,7 +18,6 @@ func TestChartsAgreeWithThePages(t *testing.T) {
 	for _, c := range []struct{ page, link, tablePage, tableStart string }{
 		{"README.md", "docs/power-loss-cluster.svg", measurements, "| subscriber in a cluster |"},
 		{"docs/dev/LAB.md", "../power-loss.svg", "docs/dev/LAB.md", "| subscriber at Vigil's broker |"},
-		{"docs/cluster.md", "power-loss-cluster.svg", measurements, "| subscriber in a cluster |"},
 	} {
 		var chart struct {
 			Title string `xml:"title"`

@@ -15,7 +15,8 @@ import (
 	"vigil/subscriber"
 )
 
-// withEmbeddedBroker has the block of docs/broker.md, word for word: see TestGoOfThePages.
+// withEmbeddedBroker is the example that docs/broker.md links to. Its broker has a login, and streams in the directory dir.
+// The subscriber reaches it without a socket, and other programs at b.URL().
 func withEmbeddedBroker(ctx context.Context, dir, password string, use func(url string, sub *subscriber.Subscriber)) error {
 	b, err := broker.Start(broker.Config{
 		Port:         broker.RandomPort,
