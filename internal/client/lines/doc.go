@@ -1,7 +1,7 @@
 // Package lines decides which connections to keep, for one of Vigil's clients, a guarded connection
-// of nats.go, or a session of the proxy. The package does no I/O and reads no clock. Each of the
-// three has a driver, which passes events to a Machine and carries out its actions. Messages never
-// pass through the machine: see merge.Set.
+// of nats.go, or a session of the proxy. The Machine does no I/O and reads no clock. Each of the
+// three has a driver, which passes events to it through a Runner, and carries out its actions. Messages
+// never pass through the machine: see merge.Set.
 //
 // To learn the machine from its behaviour, read the transcripts in testdata: power-loss.txt, hang.txt
 // and short-outage.txt. Each one has the events and actions of a fault at a single server.
