@@ -17,10 +17,10 @@ import (
 	"vigil/internal/client/search"
 )
 
-// serverList is the guard's copy of nats.go's list of servers. The guard needs this copy while a
+// poolCopy is the guard's copy of nats.go's list of servers. The guard needs this copy while a
 // write is blocked: the write holds nats.go's lock, so methods such as nats.Conn.Servers would
 // wait.
-type serverList struct {
+type poolCopy struct {
 	natsprivate.Pool
 	hasTLS  bool   // nats.go uses TLS with the connected server
 	inUse   string // URL of the connected server
@@ -30,7 +30,7 @@ type serverList struct {
 }
 
 // server describes the connected server.
-func (l *serverList) server() lines.Server {
+func (l *poolCopy) server() lines.Server {
 	return lines.Server{ServerID: liveness.ServerID{ID: l.id}, Cluster: l.cluster}
 }
 
@@ -45,7 +45,7 @@ func (g *guard) learnServers(c *transport.Conn) {
 			pool.Servers = append(pool.Servers, &url.URL{Scheme: scheme, Host: host})
 		}
 	}
-	known := serverList{
+	known := poolCopy{
 		Pool:    pool,
 		hasTLS:  natsprivate.TLSVersion(nc) != "",
 		name:    nc.ConnectedServerName(),

@@ -59,12 +59,12 @@ func TestStaleConnectionStaysWhileCertificatesFail(t *testing.T) {
 }
 
 // tryEach lets one dialer try each of the servers. It does not require TLS at first, but it trusts ca.
-func tryEach(t *testing.T, ca *pki.Authority, servers ...*fakeServer) (l *serverList, lastErr error) {
+func tryEach(t *testing.T, ca *pki.Authority, servers ...*fakeServer) (l *sharedServers, lastErr error) {
 	var urls []string
 	for _, s := range servers {
 		urls = append(urls, s.url)
 	}
-	l, _, err := newServerList(strings.Join(urls, ","), false)
+	l, _, err := newSharedServers(strings.Join(urls, ","), false)
 	testenv.Must(t, err)
 	d := &dialer{network: new(tcpNetwork), servers: l, tls: ca.Client(), status: newStatus()}
 	for _, target := range l.targets(t.Context()) {
@@ -97,7 +97,7 @@ func TestPlainInfoIsNotTrusted(t *testing.T) {
 }
 
 func TestAnnouncedAddressNeedsTheAnnouncersCertificate(t *testing.T) {
-	l, _, err := newServerList("tls://127.0.0.1:1", false)
+	l, _, err := newSharedServers("tls://127.0.0.1:1", false)
 	testenv.Must(t, err)
 	l.announce([]string{"127.0.0.2:1"}, "nats.invalid", nil)
 	isRequired, announced := l.tlsFor(l.announced[0])

@@ -21,10 +21,10 @@ import (
 // maxAnnounced limits the announced servers that the proxy remembers.
 const maxAnnounced = 1024
 
-// serverList has the servers for all sessions, and the order in which to try them: as given, and then the announced ones.
+// sharedServers has the servers for all sessions, and the order in which to try them: as given, and then the announced ones.
 // An address that has failed comes last for a while. So a client that reconnects gets the server that the
 // search has found. A server that was left for its silence comes after the others for a while, even if it answers.
-type serverList struct {
+type sharedServers struct {
 	given    []*url.URL
 	resolver search.Resolver
 	seed     maphash.Seed
@@ -41,8 +41,8 @@ type serverList struct {
 	connectTime time.Duration      // of the last attempt that worked
 }
 
-// newServerList returns the list for comma-separated URLs. hasLogin is true if they had a login, which is not kept.
-func newServerList(urls string, requireTLS bool) (l *serverList, hasLogin bool, err error) {
+// newSharedServers returns the list for comma-separated URLs. hasLogin is true if they had a login, which is not kept.
+func newSharedServers(urls string, requireTLS bool) (l *sharedServers, hasLogin bool, err error) {
 	for text := range strings.SplitSeq(strings.ToLower(urls), ",") {
 		if scheme, _, ok := strings.Cut(strings.TrimSpace(text), "://"); ok && (scheme == "ws" || scheme == "wss") {
 			return nil, false, &connection.URLError{URL: scheme + "://", Err: errors.New("vigil proxy does not support WebSocket; name the server's client port, such as nats://host:4222")}
@@ -50,11 +50,11 @@ func newServerList(urls string, requireTLS bool) (l *serverList, hasLogin bool, 
 	}
 	given, hasLogin, err := client.ServerURLs(urls)
 	requireTLS = requireTLS || slices.ContainsFunc(given, func(u *url.URL) bool { return u.Scheme == "tls" })
-	return &serverList{given: given, seed: maphash.MakeSeed(), requireTLS: requireTLS, failures: make(map[string]failure)}, hasLogin, err
+	return &sharedServers{given: given, seed: maphash.MakeSeed(), requireTLS: requireTLS, failures: make(map[string]failure)}, hasLogin, err
 }
 
 // targets returns all addresses, in the order in which to try them.
-func (l *serverList) targets(ctx context.Context) []search.Target {
+func (l *sharedServers) targets(ctx context.Context) []search.Target {
 	all := l.resolve(ctx)
 	mixAddresses(all, l.seed)
 	return l.sortByHealth(all, time.Now())
@@ -62,7 +62,7 @@ func (l *serverList) targets(ctx context.Context) []search.Target {
 
 // shuffledTargets is targets with an order that depends on seed. As in NATS clients, the given servers come before the
 // announced ones, which may not be reachable from here.
-func (l *serverList) shuffledTargets(ctx context.Context, seed maphash.Seed) []search.Target {
+func (l *sharedServers) shuffledTargets(ctx context.Context, seed maphash.Seed) []search.Target {
 	all, given := l.resolve(ctx), 0
 	for given < len(all) && slices.Contains(l.given, all[given].URL) {
 		given++
@@ -72,7 +72,7 @@ func (l *serverList) shuffledTargets(ctx context.Context, seed maphash.Seed) []s
 	return l.sortByHealth(all, time.Now())
 }
 
-func (l *serverList) resolve(ctx context.Context) []search.Target {
+func (l *sharedServers) resolve(ctx context.Context) []search.Target {
 	l.mu.Lock()
 	urls := slices.Concat(l.given, l.announced)
 	l.mu.Unlock()
@@ -80,7 +80,7 @@ func (l *serverList) resolve(ctx context.Context) []search.Target {
 }
 
 // sortByHealth returns each address once, and those that have failed last. It forgets the failures of all others.
-func (l *serverList) sortByHealth(targets []search.Target, now time.Time) (all []search.Target) {
+func (l *sharedServers) sortByHealth(targets []search.Target, now time.Time) (all []search.Target) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	failures := make(map[string]failure)
@@ -97,7 +97,7 @@ func (l *serverList) sortByHealth(targets []search.Target, now time.Time) (all [
 }
 
 // rank is lower for an address that should be tried earlier. The caller holds mu.
-func (l *serverList) rank(address string, now time.Time) int {
+func (l *sharedServers) rank(address string, now time.Time) int {
 	switch {
 	// A server that refuses all logins must not keep the clients from a silent one that works again.
 	case now.Sub(l.failures[address].at) < firstPenalty:
@@ -128,14 +128,14 @@ func mix(targets []search.Target, seed maphash.Seed) {
 }
 
 // markFailed moves an address to the end.
-func (l *serverList) markFailed(address string) {
+func (l *sharedServers) markFailed(address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.failures[address] = l.failures[address].add(time.Now())
 }
 
 // markDown is markFailed for a refused connection. It reports whether the address has refused for restartWait.
-func (l *serverList) markDown(address string) (staysDown bool) {
+func (l *sharedServers) markDown(address string) (staysDown bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.failures[address] = l.failures[address].addDown(time.Now())
@@ -143,7 +143,7 @@ func (l *serverList) markDown(address string) (staysDown bool) {
 }
 
 // markRefusal is markFailed for a server that has sent its INFO, but takes no client. loss may be nil.
-func (l *serverList) markRefusal(address string, loss *connection.Loss) {
+func (l *sharedServers) markRefusal(address string, loss *connection.Loss) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.failures[address].add(time.Now())
@@ -153,35 +153,35 @@ func (l *serverList) markRefusal(address string, loss *connection.Loss) {
 }
 
 // wasFull reports whether a server was full since its last login that worked.
-func (l *serverList) wasFull(address string) bool {
+func (l *sharedServers) wasFull(address string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failures[address].wasFull
 }
 
 // pace is search.Callbacks.Pace.
-func (l *serverList) pace(t search.Target) search.Pace {
+func (l *sharedServers) pace(t search.Target) search.Pace {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failures[t.Address].pace(time.Now())
 }
 
 // markServing records that a server answers a client, and not only with its INFO.
-func (l *serverList) markServing(address string) {
+func (l *sharedServers) markServing(address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.failures, address)
 }
 
 // markSilent records that a client has left a server because its connection was stale.
-func (l *serverList) markSilent(address string) {
+func (l *sharedServers) markSilent(address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.silent.Add(address, time.Now())
 }
 
 // silentURLs returns Event.SilentServers for a client that has left the server old.
-func (l *serverList) silentURLs(old *server) (urls []string) {
+func (l *sharedServers) silentURLs(old *server) (urls []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	scheme := strings.TrimSuffix(old.url, old.address)
@@ -192,7 +192,7 @@ func (l *serverList) silentURLs(old *server) (urls []string) {
 }
 
 // markWorking records that an attempt to connect has worked, and how long it took.
-func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
+func (l *sharedServers) markWorking(address string, took time.Duration, hasTLS bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f := l.failures[address]; f.inLogin {
@@ -205,7 +205,7 @@ func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool
 }
 
 // linkTime returns the time that an attempt is expected to take.
-func (l *serverList) linkTime() time.Duration {
+func (l *sharedServers) linkTime() time.Duration {
 	const maxLinkTime = time.Second // if an attempt took longer, the reason was a busy server and not the distance
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -214,7 +214,7 @@ func (l *serverList) linkTime() time.Duration {
 
 // tlsFor returns whether a connection must have TLS, and the name that the server's certificate must have. As in NATS
 // clients, an announced IP address must show a certificate for the name of the server that has announced it.
-func (l *serverList) tlsFor(u *url.URL) (isRequired bool, name string) {
+func (l *sharedServers) tlsFor(u *url.URL) (isRequired bool, name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	announcer := cmp.Or(l.tlsNames[u.Host], l.announcer)
@@ -225,7 +225,7 @@ func (l *serverList) tlsFor(u *url.URL) (isRequired bool, name string) {
 }
 
 // announce replaces the announced servers, unless there is no valid one. isTrusted may be nil.
-func (l *serverList) announce(addresses []string, announcer string, isTrusted func(host string) bool) {
+func (l *sharedServers) announce(addresses []string, announcer string, isTrusted func(host string) bool) {
 	var urls []*url.URL
 	for _, a := range addresses[:min(len(addresses), maxAnnounced)] {
 		if parsed, _, _ := client.ServerURLs(a); len(parsed) == 1 && (isTrusted == nil || isTrusted(parsed[0].Hostname())) {

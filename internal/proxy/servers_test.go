@@ -57,7 +57,7 @@ func TestServerThatWasLeftForSilenceComesLast(t *testing.T) {
 }
 
 func TestAnnouncedAddressKeepsItsTLSName(t *testing.T) {
-	l, _, err := newServerList("tls://nats.invalid:1,tls://127.0.0.1:1", false)
+	l, _, err := newSharedServers("tls://nats.invalid:1,tls://127.0.0.1:1", false)
 	testenv.Must(t, err)
 	l.announce([]string{"127.0.0.2:1"}, "nats.invalid", nil)
 	l.announce([]string{"127.0.0.2:1"}, "127.0.0.1", nil) // after a failover
