@@ -57,7 +57,7 @@ func TestOutageBeginsWithLameDuckMode(t *testing.T) {
 	}
 	c.recordTime(&Event{Kind: EventLost, At: at(20), Loss: &Loss{Cause: CauseClosed}})
 	c.recordTime(&Event{Kind: EventResumed, At: at(21)})
-	if c.lastOutage() != (outage{at(10), at(21)}) || c.isServerStopping(at(21)) {
+	if c.lastOutage() != (offlineSpan{at(10), at(21)}) || c.isServerStopping(at(21)) {
 		t.Errorf("%+v", c.lastOutage())
 	}
 }
