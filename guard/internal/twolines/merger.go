@@ -61,7 +61,7 @@ type Merger struct {
 	nc      *nats.Conn
 	silence [2]*liveness.SilenceTimer // by merge.Side
 
-	hasSubs, hasNews, isFull atomic.Bool  // for Facts; independent of each other
+	hasSubs, hasNews, isFull atomic.Bool  // for MergerFacts; independent of each other
 	adopted, saved           atomic.Int64 // for Describe
 	limitErrors              atomic.Int64 // counts nats.ErrMaxSubscriptionsExceeded on nc
 
@@ -260,12 +260,12 @@ func (m *Merger) endOwnLocked() {
 	m.compareSoon()
 }
 
-// Facts has a merger's part of lines.Facts.
-type Facts struct{ HasSubs, HasNews, IsFull bool }
+// MergerFacts has a merger's part of lines.DriverFacts.
+type MergerFacts struct{ HasSubs, HasNews, IsFull bool }
 
 // Facts returns the present facts. It does not wait.
-func (m *Merger) Facts() Facts {
-	return Facts{HasSubs: m.hasSubs.Load(), HasNews: m.hasNews.Load(), IsFull: m.isFull.Load()}
+func (m *Merger) Facts() MergerFacts {
+	return MergerFacts{HasSubs: m.hasSubs.Load(), HasNews: m.hasNews.Load(), IsFull: m.isFull.Load()}
 }
 
 // Silence returns the timer that follows the messages of a line. It does not wait.

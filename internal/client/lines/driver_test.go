@@ -27,10 +27,10 @@ var (
 // driver lets a test check one rule: the test sets facts, sends an event or waits, and checks the
 // actions. Time brings only the Ticks that the machine has asked for.
 type driver struct {
-	Facts
+	DriverFacts
 	t          *testing.T
 	machine    *Machine
-	own, spare *Line         // in Facts
+	own, spare *Line         // in DriverFacts
 	summary    merge.Summary // the result of each comparison
 	isSlow     bool          // the test sends Compared itself
 
@@ -61,7 +61,7 @@ func connectTwice(t *testing.T, cfg Config) *driver {
 }
 
 func (d *driver) step(e Event) {
-	e.Facts = d.Facts
+	e.Facts = d.DriverFacts
 	e.At = d.now
 	e.Summary = d.summary
 	actions, next := d.machine.Step(d.now, e)

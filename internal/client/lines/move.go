@@ -149,14 +149,14 @@ func (m *Machine) forceLeave(loss *connection.Loss) {
 type leaving struct {
 	began     time.Time
 	checkedAt time.Time
-	exchanged int64 // Facts.Exchanged at checkedAt
+	exchanged int64 // DriverFacts.Exchanged at checkedAt
 	hadAll    bool  // at its beginning, the spare line had all subscriptions in step
 }
 
 func (l *leaving) hasBegun() bool { return !l.began.IsZero() }
 
 // check returns a loss if nothing was exchanged for the time timeout.
-func (l *leaving) check(f Facts, timeout time.Duration, now time.Time) *connection.Loss {
+func (l *leaving) check(f DriverFacts, timeout time.Duration, now time.Time) *connection.Loss {
 	if now.Sub(l.checkedAt) < timeout {
 		return nil
 	}

@@ -107,7 +107,7 @@ func (d *clientDriver) closed(c *conn) {
 	d.tick()
 }
 
-func (d *clientDriver) addFacts(f *lines.Facts) {
+func (d *clientDriver) addFacts(f *lines.DriverFacts) {
 	f.Lines[merge.Own], f.Exchanged, f.IsBusy = d.describe(merge.Own, d.own), d.delivered, d.isProgramSlow()
 	d.wakeOnPong[merge.Own] = len(d.own.waiting) > 0 && (f.HasAlways || f.HasOnDoubt || d.spare != nil)
 	if c := d.spare; c != nil {

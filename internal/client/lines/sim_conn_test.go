@@ -153,7 +153,7 @@ func (c *conn) watch() {
 	case !c.isOpen():
 	case c.stale == nil:
 		c.pings.Unanswered, c.pings.Oldest = len(c.waiting), c.askedAt()
-		d := c.check.Step(liveness.Facts{Pings: c.pings, Reading: !c.isProgramSlow(), Now: c.now(), LastByte: c.heard, TCP: c.tcp()})
+		d := c.check.Step(liveness.ConnFacts{Pings: c.pings, Reading: !c.isProgramSlow(), Now: c.now(), LastByte: c.heard, TCP: c.tcp()})
 		c.logHeartbeat(d)
 		c.pings.Answers, c.isSuspect, c.stale = c.pings.Answers[:0], d.State == heartbeat.StateSuspect, d.Loss
 		if d.Loss != nil {

@@ -11,18 +11,18 @@ import (
 // A silent server gets a burst of PINGs only if a packet may be lost. It is stale at the same time in each case.
 func TestBurstNeedsSignOfLoss(t *testing.T) {
 	for name, c := range map[string]struct {
-		acked  int          // PINGs that the server's kernel acknowledges
-		change func(*Facts) // after the first PING
+		acked  int              // PINGs that the server's kernel acknowledges
+		change func(*ConnFacts) // after the first PING
 		pings  int
 		cause  connection.Cause
 	}{
 		"slow":              {12, nil, 3, connection.CauseFrozen},
 		"dead":              {0, nil, 12, connection.CauseHostGone},
 		"dies after a PING": {1, nil, 9, connection.CauseHostGone},
-		"gap":               {12, func(f *Facts) { f.TCP.Unread = 1 }, 12, connection.CauseStalled},
-		"repeated PING":     {12, func(f *Facts) { f.TCP.Resent = 1 }, 12, connection.CauseFrozen},
-		"proxy":             {12, func(f *Facts) { f.HasProxy = true }, 12, connection.CauseFrozen},
-		"no TCP_INFO":       {12, func(f *Facts) { f.TCP.Known = false }, 12, connection.CauseStale},
+		"gap":               {12, func(f *ConnFacts) { f.TCP.Unread = 1 }, 12, connection.CauseStalled},
+		"repeated PING":     {12, func(f *ConnFacts) { f.TCP.Resent = 1 }, 12, connection.CauseFrozen},
+		"proxy":             {12, func(f *ConnFacts) { f.HasProxy = true }, 12, connection.CauseFrozen},
+		"no TCP_INFO":       {12, func(f *ConnFacts) { f.TCP.Known = false }, 12, connection.CauseStale},
 	} {
 		t.Run(name, func(t *testing.T) {
 			start := time.Now()
@@ -31,7 +31,7 @@ func TestBurstNeedsSignOfLoss(t *testing.T) {
 			pings, ackedAt := 0, start
 			d := Decision{Next: start}
 			for d.Loss == nil {
-				f := Facts{Now: d.Next, LastByte: start, Reading: true, Pings: Pings{Last: start, Unanswered: pings}}
+				f := ConnFacts{Now: d.Next, LastByte: start, Reading: true, Pings: Pings{Last: start, Unanswered: pings}}
 				f.TCP = connection.TCPEvidence{Known: true, Unacked: max(0, pings-c.acked), SinceData: f.Now.Sub(start), SinceAck: f.Now.Sub(ackedAt)}
 				if pings > 0 && c.change != nil {
 					c.change(&f)

@@ -22,7 +22,7 @@ func checkUpload(t *testing.T, steps []uploadStep) {
 	t.Helper()
 	var u upload
 	for _, step := range steps {
-		var f Facts
+		var f ConnFacts
 		f.Unanswered = 1
 		f.OldestEnd = math.MaxInt64
 		f.ServerBuffer = ServerBuffer{Window: step.window, HasGap: step.hasGap}
@@ -83,7 +83,7 @@ func TestUploadThatHoldsTheReader(t *testing.T) {
 		{"the reader waits for data", true, true, 800_000, false},
 		{"the program holds the reader", false, false, 800_000, false},
 	} {
-		f := Facts{Reading: tc.reading, Writing: tc.writing, Pings: Pings{Unanswered: 2, OldestEnd: 538_211}}
+		f := ConnFacts{Reading: tc.reading, Writing: tc.writing, Pings: Pings{Unanswered: 2, OldestEnd: 538_211}}
 		f.TCP = connection.TCPEvidence{Known: true, Acked: 600_000}
 		f.Window = 800_000
 		var u upload
