@@ -113,7 +113,7 @@ func TestSilentServerIsTheLastChoice(t *testing.T) {
 	servers, _ := parseServers("a,b,c")
 	now := time.Now()
 	for after, want := range map[time.Duration]string{time.Second: "c:4222", time.Hour: "a:4222"} {
-		p := newServerOrder(servers)
+		p := newRankedServers(servers)
 		p.recordLoss("a:4222", &connection.Loss{Cause: connection.CauseHostGone, At: now})
 		p.recordFailure("c:4222", search.NoAnswer)
 		p.avoidSilent(now.Add(after))
