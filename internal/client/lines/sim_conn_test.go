@@ -175,7 +175,7 @@ func (c *conn) watch() {
 	}
 }
 
-// isAlive is liveness.IsAlive, which reads the real clock.
+// isAlive is liveness.Socket.IsAlive, which reads the real clock.
 func (c *conn) isAlive(loss *connection.Loss) bool {
 	if loss.Cause == connection.CauseUnheard {
 		return c.up.acked > loss.TCP.Acked
