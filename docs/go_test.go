@@ -21,7 +21,7 @@ import (
 // aroundFragments makes a program of the page's fragments. Its argument selects the part to run, and a second one the server.
 const aroundFragments = `package main
 
-import ("context"; "fmt"; "log"; "io"; "os"; "strings"; "time"; "vigil/publisher"; "vigil/subscriber")
+import ("context"; "crypto/sha256"; "fmt"; "log"; "io"; "os"; "strings"; "time"; "vigil/publisher"; "vigil/subscriber")
 
 var ctx, url = context.Background(), "nats://127.0.0.1:4222"
 

@@ -17,6 +17,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"log"
 	"os"
@@ -64,7 +65,7 @@ func run(ctx context.Context, url string, work func(context.Context, string) err
 			log.Printf("finished %q", m.Data)
 		case m.Deliveries >= maxDeliveries && ctx.Err() == nil: // an interrupted job is never given up
 			log.Printf("moving %q to FAILED_JOBS: %v", m.Data, err)
-			err = moveToFailed(ctx, pub, m, err)
+			err = giveUp(ctx, pub, m, err)
 		}
 		if err != nil {
 			delay := firstDelay << min(m.Deliveries-1, maxDeliveries)
@@ -83,8 +84,8 @@ func run(ctx context.Context, url string, work func(context.Context, string) err
 	return sub.Drain(grace) // waits for the handlers, and sends their acks and retries
 }
 
-// moveToFailed creates the stream FAILED_JOBS, which the workers do not read, and stores a job there.
-func moveToFailed(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg, cause error) error {
+// giveUp creates the stream FAILED_JOBS, which the workers do not read, and stores a job there.
+func giveUp(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg, cause error) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	_, err := pub.EnsureStream(ctx, publisher.StreamConfig{Name: "FAILED_JOBS", Subjects: []string{"failed.jobs.>"}})
@@ -98,7 +99,8 @@ func moveToFailed(ctx context.Context, pub *publisher.Publisher, m *subscriber.M
 		}
 	}
 	header.Set("Failure", fmt.Sprintf("attempt %d: %.500q", m.Deliveries, cause)) // a header cannot have a line end
-	header.Set("Nats-Msg-Id", fmt.Sprint("JOBS-", m.Sequence))                    // the stream drops a second copy within 2 minutes
+	// The stream drops a second copy within 2 minutes. The sequence alone is not enough: a new stream begins at 1 again.
+	header.Set("Nats-Msg-Id", fmt.Sprintf("%s-%d-%x", m.Subject, m.Sequence, sha256.Sum256(m.Data)))
 	_, err = pub.StoreMsg(ctx, &publisher.Msg{Subject: "failed." + m.Subject, Header: header, Data: m.Data})
 	return err
 }

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"reflect"
 	"sync"
 	"testing"
@@ -141,7 +143,8 @@ func TestWorkerRetriesAndGivesUp(t *testing.T) {
 	awaitAllAcked(t, b)
 	kept, err := js.GetLastMsg("FAILED_JOBS", "failed.jobs.new")
 	must(t, err)
-	want := nats.Header{"Trace": {"7"}, "Original-Id": {"job-1"}, "Nats-Msg-Id": {"JOBS-1"}, "Failure": {`attempt 8: "the job\nhas failed"`}}
+	id := fmt.Sprintf("jobs.new-1-%x", sha256.Sum256(job.Data)) // differs for the first job of a stream that was created again
+	want := nats.Header{"Trace": {"7"}, "Original-Id": {"job-1"}, "Nats-Msg-Id": {id}, "Failure": {`attempt 8: "the job\nhas failed"`}}
 	if string(kept.Data) != "bad" || !reflect.DeepEqual(kept.Header, want) {
 		t.Errorf("FAILED_JOBS has %q with %v", kept.Data, kept.Header)
 	}
