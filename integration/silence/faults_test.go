@@ -68,7 +68,9 @@ var (
 		{0, (*stage).cut}, {180 * second, (*stage).healForNewConnections}, {220 * second, (*stage).heal},
 	}}
 
-	natForgets = &outage{name: "NAT-forgets-after-a-cut", only: onHosts, isOnlyDirect: true, hasNAT: true, backWithin: 30 * second, steps: []step{
+	// The server sees a private address that is not the client's, as for a container.
+	cutBehindNAT = &outage{name: "cut-behind-a-NAT", only: onHosts, isOnlyDirect: true, hasNAT: true, reportsWait: true, steps: cut.steps}
+	natForgets   = &outage{name: "NAT-forgets-after-a-cut", only: onHosts, isOnlyDirect: true, hasNAT: true, backWithin: 30 * second, steps: []step{
 		{0, (*stage).cut}, {18 * second, (*stage).heal}, {24 * second, (*stage).forgetConnections},
 	}}
 	newAddress = &outage{name: "new-address", only: onHosts, isOnlyDirect: true, backWithin: 15 * second, steps: []step{
@@ -78,5 +80,5 @@ var (
 
 var faults = []*outage{
 	hang, cut, noRoute, serverCloses, secondCut, secondCutNoRoute, diesInHang, diesInCut, diesAfterCut,
-	longHang, longCut, natForgets, newAddress,
+	longHang, longCut, cutBehindNAT, natForgets, newAddress,
 }

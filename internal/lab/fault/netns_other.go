@@ -85,6 +85,9 @@ type Router struct{}
 // Evict returns an *UnsupportedError.
 func (*Router) Evict() error { return errPlatform }
 
+// HideClients returns an *UnsupportedError.
+func (*Router) HideClients() error { return errPlatform }
+
 // Reject returns an *UnsupportedError.
 func (*Router) Reject(Direction) error { return errPlatform }
 

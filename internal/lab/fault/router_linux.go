@@ -107,6 +107,19 @@ func (r *Router) translate() error {
 	return c.Flush()
 }
 
+// HideClients makes the host see the router's private address in place of those of new clients, as with the NAT of a container.
+func (r *Router) HideClients() error {
+	return r.do("hide clients", func() error {
+		c, err := r.filter.conn()
+		if err != nil {
+			return err
+		}
+		out := &nftables.Chain{Name: "out", Table: r.filter.table}
+		c.AddRule(&nftables.Rule{Table: r.filter.table, Chain: out, Exprs: append(onPort(innerLink, ToHost), &expr.Masq{})})
+		return c.Flush()
+	})
+}
+
 // connectHost creates the link between the router and the namespace of its host, with addresses and
 // routes.
 func (r *Router) connectHost(host netns.NsHandle) error {
