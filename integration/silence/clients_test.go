@@ -48,6 +48,7 @@ type session struct {
 	publish   func(subject string, data []byte) error
 	request   func(ctx context.Context, subject string, data []byte) error
 	subscribe func(subject string) error // drops the messages; only for a program that has a subscription
+	drain     func() error               // only for nats.go
 	close     func() error
 	release   func() // ends all that connect has started
 }
@@ -91,6 +92,7 @@ func connectNATSGo(t *testing.T, s settings, last nats.Option) session {
 			_, err := nc.Subscribe(subject, func(*nats.Msg) {})
 			return err
 		},
+		drain:   nc.Drain,
 		close:   func() error { nc.Close(); return nil },
 		release: nc.Close,
 	}

@@ -41,6 +41,7 @@ var fixedScenes = []scene{
 	{noRoute, direct, true},
 	{secondCutNoRoute, direct, false},
 	{diesAfterCut, direct, true},
+	{cutBehindNAT, direct, false},
 	{natForgets, direct, false},
 	{newAddress, direct, false},
 }
@@ -62,6 +63,9 @@ func TestOnHosts(t *testing.T) {
 	var lastHost atomic.Int32
 	lastHost.Store(1) // the clients' host
 	var running sync.WaitGroup
+	running.Go(func() {
+		t.Run("endings", func(t *testing.T) { checkEndings(t, hosts{t, scene{cut, balancer, false}, sw, &lastHost}) })
+	})
 	slots := make(chan struct{}, sideBySide)
 	for _, s := range slices.Concat(fixedScenes, others) {
 		slots <- struct{}{}
@@ -109,6 +113,9 @@ func (n hosts) newMachine() machine {
 	h := &host{hosts: n, Host: testenv.MustGet[*fault.Host](n.t)(newHost(int(n.lastHost.Add(1))))}
 	n.t.Cleanup(func() { h.must(h.Close()) })
 	h.must(h.Impair(fault.ToHost, fault.Impairment{Rate: linkRate, Queue: 1 << 20}))
+	if n.fault == cutBehindNAT {
+		h.must(h.Router().HideClients())
+	}
 	if n.fault == newAddress {
 		h.useOldAddress()
 	}
