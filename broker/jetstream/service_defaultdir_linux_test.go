@@ -45,7 +45,7 @@ func TestStoreStaysOnItsVolume(t *testing.T) {
 			asNewUser(t)
 			var system syscall.Statfs_t
 			testenv.Must(t, syscall.Statfs(os.TempDir(), &system))
-			if place == "." && system.Type == unix.TMPFS_MAGIC {
+			if system.Type == unix.TMPFS_MAGIC {
 				t.Skip("UNSUPPORTED: the directory for temporary files is not on a disk")
 			}
 			tmp, link := filepath.Join(t.TempDir(), "with a space"), filepath.Join(t.TempDir(), "tmp")
@@ -59,6 +59,13 @@ func TestStoreStaysOnItsVolume(t *testing.T) {
 			wantOrderInNewContainers(t, "apples")
 		})
 	}
+	t.Run("nats in memory is no volume", func(t *testing.T) {
+		asNewUser(t)
+		mount(t, "files", TemporaryDir(), "tmpfs", 0)
+		if got := DefaultDir(); got != userDir() {
+			t.Errorf("a new store begins in %s", got)
+		}
+	})
 	t.Run("tmp in memory is no volume", func(t *testing.T) {
 		asNewUser(t)
 		mount(t, "files", os.TempDir(), "tmpfs", 0)

@@ -73,11 +73,11 @@ func isMovedStore(target string) bool {
 	return target == filepath.Join(userDir(), storeDirName) || strings.HasSuffix(target, filepath.Join(inHome("/"), storeDirName))
 }
 
-// removeBrokenLink removes the link that a move has left, if the moved store is gone, as in a new container. The link would
-// stop each start. Other links stay: their disk may only be unmounted.
+// removeBrokenLink removes the link that a move has left on a volume, if the moved store is gone, as in a new container. The
+// link would stop each start. Other links stay: their disk or home directory may only be unmounted.
 func (s *streamService) removeBrokenLink() error {
 	target, err := os.Readlink(s.path())
-	if err != nil || !isMovedStore(target) {
+	if err != nil || !isMovedStore(target) || !isTemporaryDirKept() {
 		return nil
 	}
 	if _, err := os.Lstat(target); !errors.Is(err, fs.ErrNotExist) {

@@ -185,6 +185,7 @@ func TestMovedStoreIsGoneWithItsHome(t *testing.T) {
 	wantOrder(t, DefaultDir(), "apples")
 	testenv.Must(t, os.RemoveAll(filepath.Join(home, ".local")))
 	t.Setenv("HOME", t.TempDir())
+	turnIntoVolume(t)
 	storeOrder(t, TemporaryDir(), "pears")
 	wantOrder(t, TemporaryDir(), "pears")
 }
@@ -213,8 +214,26 @@ func TestMovedStoreIsGone(t *testing.T) {
 	if got := DefaultDir(); got != userDir() {
 		t.Errorf("the link of the move makes %s the default", got)
 	}
+	turnIntoVolume(t)
 	storeOrder(t, TemporaryDir(), "pears")
 	wantOrder(t, TemporaryDir(), "pears")
+}
+
+// turnIntoVolume makes TemporaryDir a link to its content, which counts as a volume does.
+func turnIntoVolume(t *testing.T) {
+	volume := filepath.Join(t.TempDir(), "volume")
+	testenv.Must(t, os.Rename(TemporaryDir(), volume))
+	testenv.Must(t, os.Symlink(volume, TemporaryDir()))
+}
+
+func TestMovedStoreWaitsForItsHome(t *testing.T) {
+	home := asNewUser(t)
+	storeOrder(t, TemporaryDir(), "apples")
+	wantOrder(t, DefaultDir(), "apples")
+	testenv.Must(t, os.Rename(filepath.Join(home, ".local"), filepath.Join(home, "unmounted")))
+	startError(t, TemporaryDir())
+	testenv.Must(t, os.Rename(filepath.Join(home, "unmounted"), filepath.Join(home, ".local")))
+	wantOrder(t, TemporaryDir(), "apples")
 }
 
 func TestLinkToAnUnmountedDiskStays(t *testing.T) {

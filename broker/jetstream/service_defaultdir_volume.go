@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// isTemporaryDirKept reports whether the operator keeps the streams in [TemporaryDir], with a volume or a link.
+// isTemporaryDirKept reports whether the operator keeps the streams in [TemporaryDir], with a volume or a link. A file
+// system in memory keeps nothing.
 func isTemporaryDirKept() bool {
 	tmp, err := filepath.EvalSymlinks(os.TempDir()) // the system lists mount points without links
 	if err != nil {
@@ -15,12 +16,14 @@ func isTemporaryDirKept() bool {
 	dir := filepath.Join(tmp, filepath.Base(TemporaryDir()))
 	store := filepath.Join(dir, storeDirName)
 	mounts := mountPoints()
-	if mounts[dir] != "" || mounts[store] != "" || isOperatorsLink(dir) || isOperatorsLink(store) {
+	isOnDisk := func(point string) bool {
+		return mounts[point] != "" && mounts[point] != "tmpfs" && mounts[point] != "ramfs"
+	}
+	if isOnDisk(dir) || isOnDisk(store) || isOperatorsLink(dir) || isOperatorsLink(store) {
 		return true
 	}
 	// A volume at /tmp looks like a partition that a reboot empties. So a store stays there, but no new one begins there.
-	isOnDisk := mounts[tmp] != "" && mounts[tmp] != "tmpfs" && mounts[tmp] != "ramfs"
-	return isOnDisk && isOwnDir(store)
+	return isOnDisk(tmp) && isOwnDir(store)
 }
 
 // isOperatorsLink reports whether path is a link of this process's user or of root. Another user's link does not count,
