@@ -47,3 +47,14 @@ func TestHostNameWithADomainHasShortForms(t *testing.T) {
 		}
 	}
 }
+
+func TestIsPublicName(t *testing.T) {
+	for name, want := range map[string]bool{
+		"box": false, "box.lan": false, "Box.Home.Arpa.": false, "vigil.default.svc": false, "203.0.113.9": false,
+		"shop.test": true, "lan.shop.test": true, "myhome.arpa": true,
+	} {
+		if got := IsPublicName(name); got != want {
+			t.Errorf("%q: got %v, want %v", name, got, want)
+		}
+	}
+}
