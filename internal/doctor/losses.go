@@ -177,7 +177,11 @@ func (r *returns) outcome(c *Client, subject string) outcome {
 func (d *diagnosis) checkReturn(lost *disconnect, r *returns) (worst Finding, isBack bool) {
 	c, subs := lost.client, lost.neededSubs()
 	hasOther := r.isConnected[d.owners[c]]
-	isBack = len(subs) > 0 || r.outcome(c, anySubject) == reconnected
+	hasSuccessor := r.outcome(c, anySubject) == reconnected
+	if hasSuccessor && lost.reason.level < Critical { // a restarted program may have other subjects, such as one with its own ID
+		return worst, true
+	}
+	isBack = len(subs) > 0 || hasSuccessor
 	isRecent := lost.server.Now.Sub(*c.Stop) <= maxDisconnectAge
 	for _, sub := range subs {
 		result := r.outcome(c, sub.Subject)

@@ -63,6 +63,7 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 		{"a successor with unlisted subjects", []Client{stale("orders"), unlisted}, Note, 1},
 		{"a stream's reader", []Client{stale("_INBOX.a")}, Critical, 0},
 		{"a killed requester", []Client{closedAgo(time.Minute, "Read Error", billing("_INBOX.a.*"))}, Note, 0},
+		{"a restart with a new ID", []Client{closedAgo(time.Minute, "Read Error", billing("orders", "node.1")), billing("orders", "node.2")}, Note, 1},
 		{"a publisher", []Client{stale()}, Note, 0},
 		{"a refused login", []Client{closedAgo(time.Minute, "Authentication Failure", billing("orders"))}, Warning, 0},
 		{"long ago", []Client{closedAgo(2*maxDisconnectAge, "Stale Connection", billing("orders"))}, Note, 0},
