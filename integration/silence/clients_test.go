@@ -62,13 +62,13 @@ func keepConnecting[C any](t *testing.T, connect func() (C, error)) (c C) {
 	return c
 }
 
-func connectPlain(t *testing.T, s settings) session { return connectNATSGo(t, s, nil) }
+func connectPlain(t *testing.T, s settings) session { return connectNATSGo(t, s) }
 
 func connectGuarded(t *testing.T, s settings) session {
 	return connectNATSGo(t, s, guard.Option(guard.Config{OnEvent: s.onEvent}))
 }
 
-func connectNATSGo(t *testing.T, s settings, last nats.Option) session {
+func connectNATSGo(t *testing.T, s settings, last ...nats.Option) session {
 	options := []nats.Option{nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})} // the default one prints
 	if s.network != nil {
 		options = append(options, nats.SetCustomDialer(s.network))
@@ -76,7 +76,7 @@ func connectNATSGo(t *testing.T, s settings, last nats.Option) session {
 	if s.tls != nil {
 		options = append(options, nats.Secure(s.tls))
 	}
-	nc := keepConnecting(t, func() (*nats.Conn, error) { return nats.Connect(s.urls, append(options, last)...) })
+	nc := keepConnecting(t, func() (*nats.Conn, error) { return nats.Connect(s.urls, append(options, last...)...) })
 	if s.handle != nil {
 		_, err := nc.Subscribe(s.subject, func(m *nats.Msg) { s.handle(m.Data, func() error { return m.Respond(m.Data) }) })
 		testenv.Must(t, err)
