@@ -75,3 +75,18 @@ func TestStoreStaysOnItsVolume(t *testing.T) {
 		wantOrder(t, DefaultDir(), "apples")
 	})
 }
+
+// After sudo -u, the broker can write into another user's directory only if that user has allowed it.
+func TestSudoAsAnotherUserKeepsTheDirectory(t *testing.T) {
+	home := asNewUser(t)
+	t.Setenv("SUDO_UID", "1000")
+	giveAway(t, home)
+	testenv.Must(t, os.Chmod(filepath.Dir(home), 0o755))
+	self := os.Geteuid()
+	testenv.NeedPrivilege(t, syscall.Seteuid(self+2))
+	got := DefaultDir()
+	testenv.Must(t, syscall.Seteuid(self))
+	if got != inHome(home) {
+		t.Errorf("the default is %s", got)
+	}
+}
