@@ -63,9 +63,11 @@ func TestOnHosts(t *testing.T) {
 	var lastHost atomic.Int32
 	lastHost.Store(1) // the clients' host
 	var running sync.WaitGroup
-	running.Go(func() {
-		t.Run("endings", func(t *testing.T) { checkEndings(t, hosts{t, scene{cut, balancer, false}, sw, &lastHost}) })
-	})
+	for _, e := range endings {
+		running.Go(func() {
+			t.Run("endings/"+e.name, func(t *testing.T) { e.check(t, hosts{t, scene{cut, balancer, false}, sw, &lastHost}) })
+		})
+	}
 	slots := make(chan struct{}, sideBySide)
 	for _, s := range slices.Concat(fixedScenes, others) {
 		slots <- struct{}{}
