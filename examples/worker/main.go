@@ -100,8 +100,15 @@ func giveUp(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg, ca
 	}
 	header.Set("Failure", fmt.Sprintf("attempt %d: %.500q", m.Deliveries, cause)) // a header cannot have a line end
 	// The stream drops a second copy within 2 minutes. The sequence alone is not enough: a new stream begins at 1 again.
-	header.Set("Nats-Msg-Id", fmt.Sprintf("%s-%d-%x", m.Subject, m.Sequence, sha256.Sum256(m.Data)))
-	_, err = pub.StoreMsg(ctx, &publisher.Msg{Subject: "failed." + m.Subject, Header: header, Data: m.Data})
+	id := fmt.Sprintf("%.20x", sha256.Sum256(fmt.Appendf(nil, "%s %d %q %s", m.Subject, m.Sequence, m.Header, m.Data)))
+	header.Set("Nats-Msg-Id", id)
+	failed := &publisher.Msg{Subject: "failed." + m.Subject, Header: header, Data: m.Data}
+	_, err = pub.StoreMsg(ctx, failed)
+	if err != nil && ctx.Err() == nil { // the headers may be invalid or too large
+		log.Printf("trying without the job's headers: %v", err)
+		failed.Header = publisher.Header{"Nats-Msg-Id": {id}}
+		_, err = pub.StoreMsg(ctx, failed)
+	}
 	return err
 }
 

@@ -2,10 +2,9 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/publisher"
+	"vigil/subscriber"
 )
 
 // timeout limits each wait, so that a broken worker fails soon.
@@ -143,10 +143,42 @@ func TestWorkerRetriesAndGivesUp(t *testing.T) {
 	awaitAllAcked(t, b)
 	kept, err := js.GetLastMsg("FAILED_JOBS", "failed.jobs.new")
 	must(t, err)
-	id := fmt.Sprintf("jobs.new-1-%x", sha256.Sum256(job.Data)) // differs for the first job of a stream that was created again
-	want := nats.Header{"Trace": {"7"}, "Original-Id": {"job-1"}, "Nats-Msg-Id": {id}, "Failure": {`attempt 8: "the job\nhas failed"`}}
+	kept.Header.Del("Nats-Msg-Id")
+	want := nats.Header{"Trace": {"7"}, "Original-Id": {"job-1"}, "Failure": {`attempt 8: "the job\nhas failed"`}}
 	if string(kept.Data) != "bad" || !reflect.DeepEqual(kept.Header, want) {
 		t.Errorf("FAILED_JOBS has %q with %v", kept.Data, kept.Header)
+	}
+}
+
+func TestEachFailedJobIsKeptOnce(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Config{JetStream: true})
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{})
+	must(t, err)
+	defer pub.Close()
+	const largest = 1<<20 - 67 // that Store accepts
+	js := jetStream(t, b)
+	for i, job := range []subscriber.Msg{
+		{Sequence: 1},
+		{Sequence: 2},
+		// The next two are from a stream that was created again.
+		{Sequence: 1, Data: []byte("other data")},
+		{Sequence: 1, Header: subscriber.Header{"Nats-Msg-Id": {"another job"}}},
+		{Sequence: 3, Header: subscriber.Header{"Order Id": {"17"}}},
+		{Sequence: 4, Header: subscriber.Header{"Trace": {strings.Repeat("x", 65_500)}}},
+		{Sequence: 5, Data: make([]byte, largest)},
+	} {
+		job.Subject = "jobs.new"
+		for job.Deliveries = range 2 {
+			must(t, giveUp(ctx, pub, &job, errJob))
+		}
+		info, err := js.StreamInfo("FAILED_JOBS")
+		must(t, err)
+		if int(info.State.Msgs) != i+1 {
+			t.Fatalf("after %d jobs, FAILED_JOBS has %d", i+1, info.State.Msgs)
+		}
 	}
 }
 
