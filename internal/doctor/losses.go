@@ -142,7 +142,7 @@ func (d *diagnosis) findReturns(disconnects []disconnect) returns {
 			}
 		}
 	}
-	results, rest := d.current.findOutcomes(d.owners, func(c *Client) []string {
+	results, rest := d.current.findOutcomes(d.owners, func(c *Client) []Subject {
 		return c.subjectsWith(func(subject string) bool { return isLost[subject] })
 	})
 	results.addReplacements(rest, d.owners)
@@ -190,6 +190,9 @@ func (d *diagnosis) checkReturn(lost *disconnect, r *returns) (worst Finding, is
 			continue
 		}
 		worst, _ = d.subscriptionFinding(lost.server, c, sub, result, hasOther, r.subscribers[sub.Subject])
+		if sub.Subject == anySubject && worst.Level == Critical { // it may only have made requests
+			worst.Level = Warning
+		}
 	}
 	worst.Client = nil // its names are not safe to print
 	return worst, isBack || hasOther

@@ -16,6 +16,11 @@ func subscriberTo(name string, subjects ...string) Client {
 	return c
 }
 
+func inGroup(queue string, c Client) Client {
+	c.Subs[0].Queue = queue
+	return c
+}
+
 func closedAgo(ago time.Duration, reason string, c Client) Client {
 	c.Start, c.Active, c.Stop, c.Reason = noon.Add(-ago-time.Minute), noon.Add(-ago-time.Second), new(noon.Add(-ago)), reason
 	return c
@@ -61,7 +66,11 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 		{"a custom inbox", []Client{stale("orders", "app.jR3vK8wQ1xZp5LmN7aB2cD.*"), billing("orders")}, Note, 1},
 		{"a long word", []Client{stale("orders", "orderCreatedByCustomer"), billing("orders")}, Critical, 0},
 		{"a successor with unlisted subjects", []Client{stale("orders"), unlisted}, Note, 1},
-		{"a stream's reader", []Client{stale("_INBOX.a")}, Critical, 0},
+		{"a stream's reader", []Client{stale("_INBOX.a")}, Warning, 0},
+		{"a new name in its queue group", []Client{inGroup("billing", stale("orders")), inGroup("billing", subscriberTo("pod-2", "orders"))}, Note, 1},
+		{"another queue group", []Client{inGroup("billing", stale("orders")), inGroup("shipping", subscriberTo("pod-2", "orders"))}, Critical, 0},
+		{"a subscriber outside its queue group", []Client{inGroup("billing", stale("orders")), subscriberTo("tool", "orders")}, Critical, 0},
+		{"a restart with a new queue group", []Client{inGroup("run-1", stale("orders")), inGroup("run-2", billing("orders"))}, Note, 1},
 		{"a killed requester", []Client{closedAgo(time.Minute, "Read Error", billing("_INBOX.a.*"))}, Note, 0},
 		{"a restart with a new ID", []Client{closedAgo(time.Minute, "Read Error", billing("orders", "node.1")), billing("orders", "node.2")}, Note, 1},
 		{"a publisher", []Client{stale()}, Note, 0},

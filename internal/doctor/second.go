@@ -55,17 +55,23 @@ type placed struct {
 // pairGuards maps a guard's second connection to its first one. The mark does not name it, so equal replicas on
 // one machine may get each other's.
 func (s *Snapshot) pairGuards() map[*Client]*Client {
-	var seconds []placed
-	p := pairing{make(map[program][]placed), make(map[clientSubject]bool), make(map[*Client]placed)}
+	var firsts, seconds []placed
 	for _, server := range s.Servers {
 		for i := range server.Clients {
 			c := placed{&server.Clients[i], server.ID}
 			if c.isSecondOfGuard() {
 				seconds = append(seconds, c)
 			} else {
-				p.addFirst(c)
+				firsts = append(firsts, c)
 			}
 		}
+	}
+	if len(seconds) == 0 {
+		return nil
+	}
+	p := pairing{make(map[program][]placed), make(map[clientSubject]bool), make(map[*Client]placed)}
+	for _, c := range firsts {
+		p.addFirst(c)
 	}
 	pairs, tried := make(map[*Client]*Client), make(map[*Client]bool)
 	hasSurvivor := make(map[*Client]bool) // closed first connections with an open second one
@@ -78,13 +84,13 @@ func (s *Snapshot) pairGuards() map[*Client]*Client {
 			}
 		}
 		// The guard may have lost one of its connections, and still have the other.
-		firsts := p.candidates(second)
+		candidates := p.candidates(second)
 		isOther := func(first placed) bool {
 			return (first.Stop == nil) != (second.Stop == nil) && !hasSurvivor[first.Client]
 		}
-		if i := slices.IndexFunc(firsts, isOther); i >= 0 {
-			pairs[second.Client] = firsts[i].Client
-			hasSurvivor[firsts[i].Client] = second.Stop == nil
+		if i := slices.IndexFunc(candidates, isOther); i >= 0 {
+			pairs[second.Client] = candidates[i].Client
+			hasSurvivor[candidates[i].Client] = second.Stop == nil
 		}
 	}
 	for first, second := range p.secondOf {
