@@ -236,6 +236,25 @@ func TestMovedStoreWaitsForItsHome(t *testing.T) {
 	wantOrder(t, TemporaryDir(), "apples")
 }
 
+func TestLinkOnAVolumeWaitsForItsHome(t *testing.T) {
+	if os.Geteuid() <= 0 {
+		t.Skip("UNSUPPORTED: the mode of a directory stops neither root nor Windows")
+	}
+	home := asNewUser(t)
+	storeOrder(t, TemporaryDir(), "apples")
+	wantOrder(t, DefaultDir(), "apples")
+	turnIntoVolume(t)
+	testenv.Must(t, os.Rename(filepath.Join(home, ".local"), filepath.Join(home, "unmounted")))
+	testenv.Must(t, os.Chmod(home, 0o500))
+	text := startError(t, DefaultDir())
+	testenv.Must(t, os.Chmod(home, 0o700))
+	if !strings.Contains(text, "mount it") {
+		t.Errorf("the error does not name the remedy: %s", text)
+	}
+	testenv.Must(t, os.Rename(filepath.Join(home, "unmounted"), filepath.Join(home, ".local")))
+	wantOrder(t, DefaultDir(), "apples")
+}
+
 func TestLinkToAnUnmountedDiskStays(t *testing.T) {
 	asNewUser(t)
 	link := filepath.Join(TemporaryDir(), storeDirName)
