@@ -142,7 +142,7 @@ func (d *diagnosis) findReturns(disconnects []disconnect) returns {
 			}
 		}
 	}
-	results, rest := d.current.findOutcomes(d.owners, func(c *Client) []Subject {
+	results, rest := d.current.findOutcomes(d.owners, func(c *Client) []string {
 		return c.subjectsWith(func(subject string) bool { return isLost[subject] })
 	})
 	results.addReplacements(rest, d.owners)
@@ -184,7 +184,7 @@ func (d *diagnosis) checkReturn(lost *disconnect, r *returns) (worst Finding, is
 	isBack = len(subs) > 0 || hasSuccessor
 	isRecent := lost.server.Now.Sub(*c.Stop) <= maxDisconnectAge
 	for _, sub := range subs {
-		result := r.outcome(c, sub.Subject)
+		result := r.outcome(c, sub.withQueue())
 		isBack = isBack && result == reconnected
 		if result != noSuccessor || !isRecent || worst.Level > Note { // with closedAgain, the finding is about the last connection
 			continue

@@ -70,6 +70,8 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 		{"a new name in its queue group", []Client{inGroup("billing", stale("orders")), inGroup("billing", subscriberTo("pod-2", "orders"))}, Note, 1},
 		{"another queue group", []Client{inGroup("billing", stale("orders")), inGroup("shipping", subscriberTo("pod-2", "orders"))}, Critical, 0},
 		{"a subscriber outside its queue group", []Client{inGroup("billing", stale("orders")), subscriberTo("tool", "orders")}, Critical, 0},
+		{"one of two queue groups", []Client{inGroup("billing", stale("orders", "orders")), subscriberTo("tool", "orders")}, Critical, 0},
+		{"a new name with a further group", []Client{inGroup("billing", stale("orders")), inGroup("billing", subscriberTo("pod-2", "orders", "orders"))}, Note, 1},
 		{"a restart with a new queue group", []Client{inGroup("run-1", stale("orders")), inGroup("run-2", billing("orders"))}, Note, 1},
 		{"a killed requester", []Client{closedAgo(time.Minute, "Read Error", billing("_INBOX.a.*"))}, Note, 0},
 		{"a restart with a new ID", []Client{closedAgo(time.Minute, "Read Error", billing("orders", "node.1")), billing("orders", "node.2")}, Note, 1},
