@@ -5,7 +5,7 @@
 //	vigil pub jobs.new 3s --jetstream
 //
 // It retries a failed job for about 4 minutes, and then moves it to the stream FAILED_JOBS, with its headers
-// and the cause. That stream exists only after the first such job. To read it:
+// and the cause if they fit. That stream exists only after the first such job. To read it:
 //
 //	vigil sub --stream FAILED_JOBS --all --headers
 //
@@ -100,7 +100,7 @@ func giveUp(ctx context.Context, pub *publisher.Publisher, m *subscriber.Msg, ca
 	}
 	header.Set("Failure", fmt.Sprintf("attempt %d: %.500q", m.Deliveries, cause)) // a header cannot have a line end
 	// The stream drops a second copy within 2 minutes. The sequence alone is not enough: a new stream begins at 1 again.
-	id := fmt.Sprintf("%.20x", sha256.Sum256(fmt.Appendf(nil, "%s %d %q %s", m.Subject, m.Sequence, m.Header, m.Data)))
+	id := fmt.Sprintf("%.18x", sha256.Sum256(fmt.Appendf(nil, "%s %d %q %s", m.Subject, m.Sequence, m.Header, m.Data)))
 	header.Set("Nats-Msg-Id", id)
 	failed := &publisher.Msg{Subject: "failed." + m.Subject, Header: header, Data: m.Data}
 	_, err = pub.StoreMsg(ctx, failed)

@@ -158,7 +158,7 @@ func TestEachFailedJobIsKeptOnce(t *testing.T) {
 	pub, err := publisher.Connect(ctx, b.URL(), publisher.Config{})
 	must(t, err)
 	defer pub.Close()
-	const largest = 1<<20 - 67 // that Store accepts
+	const largest = 1<<20 - 63 // that vigil pub can store
 	js := jetStream(t, b)
 	for i, job := range []subscriber.Msg{
 		{Sequence: 1},
