@@ -83,3 +83,17 @@ func (e ending) check(t *testing.T, n hosts) {
 		t.Errorf("after Drain, the orders need until %v after the fault", delay.Round(time.Second))
 	}
 }
+
+// checkCloseInCut closes a guarded subscriber whose server also has data to repeat. The orders must arrive first, because
+// that data ends the socket. Plain nats.go usually loses this race.
+func checkCloseInCut(t *testing.T, n hosts) {
+	c := &cell{client: guarded, program: &program{name: "ends-in-the-cut", subscribes: func(*cell, []byte, func()) {}}}
+	c.program.tick = func(c *cell, now moment) {
+		c.stage.publish(toProgram+c.id, "", []byte("a price that it does not need"))
+		ends.tick(c, now)
+	}
+	newStage(t, n.scene, n, c).run(n.fault, []*cell{c})
+	if r := recordOf(c); len(r.orders.lost()) > 0 {
+		t.Errorf("%d of %d orders are lost:\n%s", len(r.orders.lost()), len(r.orders.messages), r.log)
+	}
+}

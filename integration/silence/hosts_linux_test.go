@@ -68,6 +68,9 @@ func TestOnHosts(t *testing.T) {
 			t.Run("endings/"+e.name, func(t *testing.T) { e.check(t, hosts{t, scene{cut, balancer, false}, sw, &lastHost}) })
 		})
 	}
+	running.Go(func() {
+		t.Run("endings/close-in-the-cut/guard", func(t *testing.T) { checkCloseInCut(t, hosts{t, scene{cut, direct, false}, sw, &lastHost}) })
+	})
 	slots := make(chan struct{}, sideBySide)
 	for _, s := range slices.Concat(fixedScenes, others) {
 		slots <- struct{}{}
