@@ -252,6 +252,20 @@ func TestReplyShortensTheWaitAndKeepsItsPlace(t *testing.T) {
 	}
 }
 
+// Lame duck mode closes the clients one by one, so nats.go's attempts come at other times.
+func TestReplyDoesNotShortenTheWaitAfterLameDuckMode(t *testing.T) {
+	bubble(t, Config{RetryCap: 100 * time.Millisecond}, func(r *rig) {
+		r.peer.conn(0).send(`INFO {"headers":true,"ldm":true}` + "\r\n")
+		time.Sleep(time.Second)
+		r.peer.stop()
+		time.Sleep(3800 * time.Millisecond)
+		r.restart("new")
+		r.send("event", &Receipt{})
+		r.send("reply", &Receipt{isReply: true})
+		r.wantWait(natsGoWait)
+	})
+}
+
 func TestWaitWithAReplyCoversTheNextAttemptOfNatsGo(t *testing.T) {
 	const ms = time.Millisecond
 	for _, tc := range []struct {
@@ -265,6 +279,7 @@ func TestWaitWithAReplyCoversTheNextAttemptOfNatsGo(t *testing.T) {
 		{absence{length: 3000 * ms}, 1450 * ms},
 		{absence{length: time.Minute}, natsGoWait},
 		{absence{length: 1900 * ms, shortLived: 1}, natsGoWait},
+		{absence{length: 1900 * ms, isOutOfStep: true}, natsGoWait},
 	} {
 		tc.wasServerAway, tc.wasRestarted = true, true
 		if got := tc.replyWait(); got != tc.want {
