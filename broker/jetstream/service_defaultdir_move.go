@@ -83,12 +83,20 @@ func (s *streamService) removeBrokenLink() error {
 	if _, err := os.Lstat(target); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	// A new container has a home that can be written. The empty mount point of /home usually cannot.
+	// A new container has a home that can be written. An empty mount point usually cannot.
 	if target == filepath.Join(userDir(), storeDirName) {
-		if err := os.MkdirAll(userDir(), 0o700); err != nil {
+		if err := tryToCreate(target); err != nil {
 			return fmt.Errorf("the streams were moved to %s: mount it, or remove the link %s to start without them: %w", userDir(), s.path(), err)
 		}
 	}
 	s.log.Warn("the streams were moved to a directory that is gone: starting without them", "directory", filepath.Dir(target))
 	return os.Remove(s.path())
+}
+
+// tryToCreate creates a directory with its parents, and removes it again: an empty store would become the default.
+func tryToCreate(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return os.Remove(dir)
 }

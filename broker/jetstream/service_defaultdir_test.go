@@ -240,19 +240,20 @@ func TestLinkOnAVolumeWaitsForItsHome(t *testing.T) {
 	if os.Geteuid() <= 0 {
 		t.Skip("UNSUPPORTED: the mode of a directory stops neither root nor Windows")
 	}
-	home := asNewUser(t)
-	storeOrder(t, TemporaryDir(), "apples")
-	wantOrder(t, DefaultDir(), "apples")
-	turnIntoVolume(t)
-	testenv.Must(t, os.Rename(filepath.Join(home, ".local"), filepath.Join(home, "unmounted")))
-	testenv.Must(t, os.Chmod(home, 0o500))
-	text := startError(t, DefaultDir())
-	testenv.Must(t, os.Chmod(home, 0o700))
-	if !strings.Contains(text, "mount it") {
-		t.Errorf("the error does not name the remedy: %s", text)
+	for _, place := range []string{".local", ".local/share/vigil"} {
+		mountPoint := filepath.Join(asNewUser(t), place)
+		storeOrder(t, TemporaryDir(), "apples")
+		wantOrder(t, DefaultDir(), "apples")
+		turnIntoVolume(t)
+		testenv.Must(t, os.Rename(mountPoint, mountPoint+".unmounted"))
+		testenv.Must(t, os.Mkdir(mountPoint, 0o500))
+		if text := startError(t, DefaultDir()); !strings.Contains(text, "mount it") {
+			t.Errorf("%s: the error does not name the remedy: %s", place, text)
+		}
+		testenv.Must(t, os.Remove(mountPoint))
+		testenv.Must(t, os.Rename(mountPoint+".unmounted", mountPoint))
+		wantOrder(t, DefaultDir(), "apples")
 	}
-	testenv.Must(t, os.Rename(filepath.Join(home, "unmounted"), filepath.Join(home, ".local")))
-	wantOrder(t, DefaultDir(), "apples")
 }
 
 func TestLinkToAnUnmountedDiskStays(t *testing.T) {
