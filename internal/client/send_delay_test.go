@@ -266,6 +266,22 @@ func TestReplyDoesNotShortenTheWaitAfterLameDuckMode(t *testing.T) {
 	})
 }
 
+// A lost SYN delays the attempts of nats.go, too.
+func TestReplyDoesNotShortenTheWaitAfterASlowAttempt(t *testing.T) {
+	bubble(t, Config{RetryCap: 100 * time.Millisecond}, func(r *rig) {
+		r.peer.stop()
+		time.Sleep(time.Second)
+		r.net.Delay(address, slowAttempt+time.Millisecond)
+		time.Sleep(time.Second)
+		r.net.Delay(address, 0)
+		time.Sleep(1800 * time.Millisecond)
+		r.restart("new")
+		r.send("event", &Receipt{})
+		r.send("reply", &Receipt{isReply: true})
+		r.wantWait(natsGoWait)
+	})
+}
+
 func TestWaitWithAReplyCoversTheNextAttemptOfNatsGo(t *testing.T) {
 	const ms = time.Millisecond
 	for _, tc := range []struct {
