@@ -11,12 +11,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/internal/service"
 	"vigil/internal/errno"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // Shutdown ends all clients, whatever they are doing: idle, being closed after a protocol
@@ -204,7 +204,7 @@ func (l *failingListener) Addr() net.Addr { return &net.TCPAddr{} }
 func (l *failingListener) Close() error   { close(l.closed); return nil }
 
 func TestAcceptBacksOff(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &failingListener{closed: make(chan struct{})}
 		b, err := Start(Config{Listener: l})
 		if err != nil {

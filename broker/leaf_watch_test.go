@@ -3,15 +3,14 @@ package broker
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // A step of the handshake with a hub lasts while data arrives, but not without limit.
 func TestLeafStepCountsTimeWithoutData(t *testing.T) {
 	for bytes, want := range map[int]time.Duration{0: 2 * time.Second, 5: 7 * time.Second, 100: 30 * time.Second} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			own, hub := net.Pipe()
 			go func() { // ends when own is closed
 				for range bytes {

@@ -4,16 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 )
 
 // A participant reads nothing while it waits for the disk.
 func TestParticipantOutlastsItsQueue(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l, err := memnet.New().Listen("broker:4222")
 		if err != nil {
 			t.Fatal(err)

@@ -12,7 +12,6 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -87,7 +86,7 @@ type shop struct {
 
 // withShop calls test in virtual time. The cache is still empty.
 func withShop(t *testing.T, test func(s *shop)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &shop{t: t, broker: brokertest.Start(t)}
 		s.broker.Latency(t, 10*time.Millisecond) // without Flush, the first change would overtake the SUB
 		config := subscriber.Config{Dial: s.broker.Dial}

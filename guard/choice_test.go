@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -11,7 +12,6 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // nats.go removes a server that has reached MaxReconnects from its list, and continues with the others.
@@ -64,7 +64,7 @@ func preferFirst(url string) nats.Option {
 // The guard does not count early attempts towards MaxReconnects. But a program's callback must see them.
 func TestCallbackLeavesADeadServer(t *testing.T) {
 	needServerChoice(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network := new(memoryNetwork)
 		first, second := network.start(t), network.start(t)
 		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(first.URL()+","+second.URL(), nats.SetCustomDialer(network),

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -11,11 +12,10 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/guard"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestDroppedMessagesAreCounted(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b, dialer := startInMemory(t)
 		for _, setsHandlerLater := range []bool{false, true} {
 			var reports atomic.Int64
@@ -47,7 +47,7 @@ func TestDroppedMessagesAreCounted(t *testing.T) {
 
 // nats.go keeps its last error, and the guard reads that when the program has replaced the error handler.
 func TestRefusalIsCountedOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		denied := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"orders"}}}
 		b, dialer := startInMemory(t, natstest.Config{Server: func(o *server.Options) {
 			o.Users = []*server.User{{Username: "a", Password: "b", Permissions: denied}}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -15,7 +16,6 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 const healthyInfo = `{"stream_name":"S","name":"c","config":{"max_waiting":2},"num_waiting":1}`
@@ -98,7 +98,7 @@ func TestSilentConsumers(t *testing.T) {
 		}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := tc.consume(t, 3, func(jetstream.Msg) {})
 				time.Sleep(15 * time.Second)
 				early := r.count(connection.EventLost)
@@ -114,7 +114,7 @@ func TestSilentConsumers(t *testing.T) {
 // A member of a deliver group gets no heartbeats while the server sends them to the others.
 func TestSilentPushConsumer(t *testing.T) {
 	const info = `{"name":"c","config":{"deliver_subject":"d","deliver_group":"g","idle_heartbeat":5000000000}}`
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		nc, r := connectInMemory(t, natstest.Start(t), guard.Config{})
 		testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("api.>", func(m *nats.Msg) { _ = m.Respond([]byte(info)) }))
 		js := testenv.MustGet[jetstream.JetStream](t)(jetstream.NewWithAPIPrefix(nc, "api"))
@@ -136,7 +136,7 @@ func TestSilentPushConsumer(t *testing.T) {
 
 // nats.go reports misses while heartbeats wait for a slow handler.
 func TestMissesOfASlowHandler(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
 		sub := testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("jobs", func(*nats.Msg) { <-t.Context().Done() }))
 		testenv.Must(t, nc.Publish("jobs", nil))
@@ -154,7 +154,7 @@ func TestMissesOfASlowHandler(t *testing.T) {
 
 // Without the consumer's subscription, any message may be one of the consumer.
 func TestSeparateMissesOfAnUnknownConsumer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		nc, _ := connectInMemory(t, natstest.Start(t), guard.Config{})
 		testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("jobs"))
 		report := guard.SpacedConsumerErrors(nc, nil)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -13,7 +14,6 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestOutageGoesToTheDefaultLogger(t *testing.T) {
@@ -30,7 +30,7 @@ func TestOutageGoesToTheDefaultLogger(t *testing.T) {
 			previous := log.Writer()
 			log.SetOutput(&out) // the initial slog.Default() writes there
 			defer log.SetOutput(previous)
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b, dialer := startInMemory(t)
 				nc := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL(), dialer, nats.Name("logged"), guard.Option(tc.cfg)))
 				defer nc.Close()

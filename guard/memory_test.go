@@ -5,12 +5,12 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // Tests in virtual time must not be parallel, because all connections of nats.go share their timers.
@@ -22,7 +22,7 @@ import (
 // runInVirtualTime runs a subtest in a synctest bubble.
 func runInVirtualTime(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { virtualtime.Test(t, test) })
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 // memoryNetwork is a program's own dialer, for servers without sockets. Start all servers before

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -21,7 +22,6 @@ import (
 	"vigil/guard"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func repeatRequest(t *testing.T, nc *nats.Conn) error {
@@ -88,7 +88,7 @@ func TestRepeatThroughFaults(t *testing.T) {
 
 // Flush returns ErrConnectionClosed at a reconnect. Long after one, that error is from another connection, and final.
 func TestRepeatAfterConnectionClosed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := natstest.Start(t)
 		nc, r := connectInMemory(t, b, guard.Config{})
 		failOnce := func() error {
@@ -114,7 +114,7 @@ func TestRepeatAfterConnectionClosed(t *testing.T) {
 }
 
 func TestRepeatErrors(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		nc, r := connectInMemory(t, natstest.Start(t), guard.Config{})
 		for first, repeats := range map[error]int64{
 			nats.ErrTimeout: 1, nats.ErrDisconnected: 1, nats.ErrNoStreamResponse: 1, jetstream.ErrNoStreamResponse: 1,

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -19,7 +20,6 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // inMemory is a program's own dialer for tests in virtual time.
@@ -49,7 +49,7 @@ func TestConsumerOnSlowLink(t *testing.T) {
 		"rare PINGs":                     {never, 500_000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{Participants: []broker.Participant{streams.New(streams.Config{Dir: t.TempDir()})}}})
 				nc, r := connectInMemory(t, b, guard.Config{Heartbeat: tc.beat})
 				js := testenv.MustGet[jetstream.JetStream](t)(jetstream.New(nc))
@@ -78,7 +78,7 @@ func TestConsumerOnSlowLink(t *testing.T) {
 // Messages of other subscriptions do not hide a consumer that is stuck, even on a link with a long delay.
 func TestDeafConsumerOnBusyLink(t *testing.T) {
 	for _, latency := range []time.Duration{0, 300 * time.Millisecond} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := natstest.Start(t)
 			b.Latency(t, latency)
 			nc, _ := connectInMemory(t, b, guard.Config{})
@@ -157,7 +157,7 @@ func (c lateConn) Read(b []byte) (int, error) {
 
 // Each INFO takes longer than a search waits before its next attempt. The late answer to the first attempt counts.
 func TestSearchTakesALateAnswer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const delay = 3 * time.Second
 		b := natstest.Start(t)
 		dialer := lateDialer{inMemory{b}, new(atomic.Int64)}

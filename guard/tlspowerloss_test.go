@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -13,12 +14,11 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // Messages that are published after EventLost arrive once and in order, and no call waits.
 func TestPowerLossWithTLS(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const held = 20
 		b, dialer := startInMemory(t, natstest.Config{Config: brokertest.Config{TLS: true}})
 		roots := x509.NewCertPool()

@@ -5,12 +5,12 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // shortFlusherTimeout ends before the guard's next PING, whose wait for nats.go's lock would stop
@@ -46,7 +46,7 @@ func (c fullOnceConn) Write(b []byte) (int, error) {
 // nats.go ignores the error of a PING's write. Each later PONG would then answer the PING before
 // its own, and Flush would wait for the guard's next one.
 func TestFlushAfterTheGuardsPingTimedOut(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network := new(memoryNetwork)
 		s := network.start(t)
 		dialer := &fullOnce{next: network}

@@ -2,12 +2,12 @@ package publisher_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -20,7 +20,7 @@ func TestTooOldMessageIsNotStored(t *testing.T) {
 		"crash": (*brokertest.Broker).Crash,
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b, events := brokertest.Start(t, brokertest.Config{JetStream: true}), new(eventlog.Log)
 				pub := connectToOrders(t, b, publisher.Config{Confirmed: true, NeedReceiver: true, AwayAge: 5 * time.Second, OnEvent: events.Add})
 				fault(b, t)
@@ -49,7 +49,7 @@ func TestHeldMessageDoesNotExpire(t *testing.T) {
 		"confirmed, with no ack": true, // a subscriber prevents "no responders"
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				const age = 3 * time.Second
 				b, events := brokertest.Start(t, brokertest.Config{JetStream: true}), new(eventlog.Log)
 				pub := connectToOrders(t, b, publisher.Config{Confirmed: true, NeedReceiver: true, AwayAge: age, OnEvent: events.Add})

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
@@ -49,7 +48,7 @@ func TestOnlyTheDroppedMessageFails(t *testing.T) {
 		"age":     {publisher.Msg{Subject: "a"}, wire.InfoLine{Headers: true, MaxPayload: 1 << 20}, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := memnet.New()
 				l := testenv.MustGet[net.Listener](t)(n.Listen("broker:4222"))
 				var conns, callers sync.WaitGroup

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 
@@ -29,7 +29,7 @@ func wantTimeout[T any](t *testing.T) func(T, error) {
 }
 
 func TestCallThatTimedOutInAnOutageIsNotSent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		var events eventlog.Log
 		pub := connectTo(t, b, publisher.Config{OnEvent: events.Add})
@@ -49,7 +49,7 @@ func TestCallThatTimedOutInAnOutageIsNotSent(t *testing.T) {
 }
 
 func TestUnconfirmedRequestIsNotSentAgainAfterItsTimeout(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		pub := connectTo(t, b, publisher.Config{Confirmed: true, OnEvent: func(publisher.Event) {}})
 		testenv.MustGet[publisher.StreamConfig](t)(pub.EnsureStream(t.Context(), publisher.StreamConfig{Name: "ORDERS", Subjects: []string{"orders"}}))

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -17,7 +17,7 @@ import (
 func TestSplitMessage(t *testing.T) {
 	for _, method := range []string{"StoreMsg", "PublishMsg", "Confirmed", "RequestMsg", "Replies", "RespondMsg"} {
 		t.Run(method, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ctx, b := withinAMinute(t), brokertest.Start(t, brokertest.Config{JetStream: true})
 				confirmed, plain := connectToOrders(t, b, publisher.Config{Confirmed: true}), connectTo(t, b, publisher.Config{})
 				orders, delivered := make(chan *subscriber.Msg, 1), make(chan string, 10)
@@ -60,7 +60,7 @@ func TestSplitMessage(t *testing.T) {
 }
 
 func TestEmptyIDIsReplaced(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		pub := connectToOrders(t, b, publisher.Config{})
 		received := make(chan publisher.Header, 1)

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/jsapi"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -48,7 +48,7 @@ func ackLater(t *testing.T, b *brokertest.Broker, delay func(n int64) time.Durat
 func TestLateAckCounts(t *testing.T) {
 	for _, count := range []int64{1, 50} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				began := time.Now()
 				ackLater(t, b, func(int64) time.Duration {
@@ -75,7 +75,7 @@ func TestLateAckCounts(t *testing.T) {
 }
 
 func TestSlowLinkToTheStreamCausesNoCopies(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		received := ackLater(t, b, func(n int64) time.Duration { return time.Duration(n) * 100 * time.Millisecond })
 		pub := connectTo(t, b, publisher.Config{Confirmed: true, NeedReceiver: true})
@@ -91,7 +91,7 @@ func TestSlowLinkToTheStreamCausesNoCopies(t *testing.T) {
 }
 
 func TestRefusalAfterThePongIsReported(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		answerLater(t, b, "orders.>", func(int64) (string, time.Duration) {
 			return `{"error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"},"stream":"ORDERS"}`, time.Second
@@ -113,7 +113,7 @@ func TestRefusalAfterThePongIsReported(t *testing.T) {
 }
 
 func TestRefusedRequestForTheSubjectsIsRepeated(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), func(n int64) (string, time.Duration) {
 			if n == 1 {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
@@ -51,7 +50,7 @@ func (d *deserted) serve(nc net.Conn) {
 
 // amongNobody runs a test in a bubble, with a broker without subscriptions.
 func amongNobody(t *testing.T, test func(t *testing.T, d *deserted, dial func(context.Context, string, string) (net.Conn, error))) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen("broker:4222")
 		if err != nil {

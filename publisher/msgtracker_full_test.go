@@ -5,10 +5,10 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/publisher"
 )
@@ -23,7 +23,7 @@ func TestMessageWaitsForSpaceInAFullAccount(t *testing.T) {
 		"it stays full":  {[]string{accountFull}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := memnet.New()
 				l := testenv.MustGet[net.Listener](t)(n.Listen("broker:4222"))
 				var conns sync.WaitGroup

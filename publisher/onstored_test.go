@@ -10,7 +10,6 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 
@@ -42,7 +41,7 @@ func startSlowOutbox(t *testing.T, rows, keep int) *slowOutbox {
 
 // The buffer holds rows for over 10 s of OnStored. Publish must use the space of each row, and not wait for all.
 func TestPublishKeepsThePaceOfOnStored(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := startSlowOutbox(t, 0, 100_000)
 		for row := range 300 {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -60,7 +59,7 @@ func TestPublishKeepsThePaceOfOnStored(t *testing.T) {
 
 // Each upload alone fills KeepUnconfirmed until OnStored returns.
 func TestOnStoredDoesNotWaitForItself(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const uploads, keep = 3, 100_000
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		var pub *publisher.Publisher
@@ -85,7 +84,7 @@ func TestOnStoredDoesNotWaitForItself(t *testing.T) {
 }
 
 func TestDrainDoesNotWaitForOnStoredAfterItsDeadline(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const deadline = 2 * time.Second
 		o := startSlowOutbox(t, 100, 0)
 		ctx, cancel := context.WithTimeout(t.Context(), deadline)
@@ -101,7 +100,7 @@ func TestDrainDoesNotWaitForOnStoredAfterItsDeadline(t *testing.T) {
 // The later acks are queued when the client closes. A select between them and the close would drop them in half of the rounds.
 func TestCloseWaitsForAllCallsOfOnStored(t *testing.T) {
 	for range 10 {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b, isReady := brokertest.Start(t, brokertest.Config{JetStream: true}), make(chan struct{})
 			var marked atomic.Int64
 			pub := connectToOrders(t, b, publisher.Config{Confirmed: true, NeedReceiver: true, OnStored: func(publisher.Msg, publisher.Stored) {

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
@@ -80,7 +80,7 @@ func (s *lateStream) serve(nc net.Conn) {
 
 func TestStreamGetsMessagesInOrder(t *testing.T) {
 	for seed := range testenv.Pick[uint64](5, 50, 1000) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			l := testenv.MustGet[net.Listener](t)(n.Listen("broker:4222"))
 			s := &lateStream{rng: rand.New(rand.NewPCG(seed, 0)), plain: map[string]int{}}

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -81,7 +81,7 @@ func TestPublishSyncThroughALoss(t *testing.T) {
 	t.Parallel()
 	for name, confirmed := range map[string]bool{"fire and forget": false, "confirmed": true} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := memnet.New()
 				start := func() *broker.Broker {
 					l, err := n.Listen("broker:4222")

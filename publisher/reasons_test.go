@@ -9,11 +9,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
@@ -86,7 +86,7 @@ func TestEachReasonForRetriesIsReportedOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				got := reportedReasons(t, tc.stream, tc.subjects)
 				if !slices.Equal(got, tc.want) {
 					t.Errorf("reported %q, want %q", got, tc.want)

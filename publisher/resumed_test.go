@@ -3,11 +3,11 @@ package publisher_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -15,7 +15,7 @@ import (
 func TestOnlyAReceiverHasTheDeafWindowInItsLine(t *testing.T) {
 	for use, hasWindow := range map[string]bool{"Publish": false, "Replies": true, "From": true} {
 		t.Run(use, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				var pub *publisher.Publisher
 				if use == "From" {

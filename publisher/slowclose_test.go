@@ -2,11 +2,11 @@ package publisher_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -27,7 +27,7 @@ func TestCloseWaitsForASlowUpload(t *testing.T) {
 		})
 	})
 	t.Run("shared connection", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial}))
 			beginSlowUpload(t, b, testenv.MustGet[*publisher.Publisher](t)(publisher.From(sub)))

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/auth"
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -26,7 +26,7 @@ func connectToOrders(t *testing.T, b *brokertest.Broker, cfg publisher.Config) *
 }
 
 func TestStoreIgnoresAResponder(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		pub := connectToOrders(t, b, publisher.Config{})
 		sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial}))
@@ -43,7 +43,7 @@ func TestStoreIgnoresAResponder(t *testing.T) {
 }
 
 func TestDrainReportsAForbiddenSubjectOfAStream(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg := brokertest.Config{JetStream: true, User: "joe", Password: "x"}
 		permissions := &broker.Permissions{Publish: broker.Subjects{Deny: []string{"orders.secret"}}}
 		cfg.Broker.Users = []broker.User{{Name: cfg.User, Proof: broker.Password(cfg.Password), Permissions: permissions}}

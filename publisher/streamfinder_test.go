@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/auth"
@@ -16,7 +17,6 @@ import (
 	"vigil/internal/jsapi"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -39,7 +39,7 @@ func TestPongIsNoReceiptBeforeTheLookup(t *testing.T) {
 		"no_ack":    {ordersNames, `{"config":{"subjects":["orders.>"],"no_ack":true}}`, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				answerLater(t, b, jsapi.StreamNames, inTurn(100*time.Millisecond, tc.names))
 				answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, tc.info))
@@ -55,7 +55,7 @@ func TestPongIsNoReceiptBeforeTheLookup(t *testing.T) {
 }
 
 func TestCloseCountsAMessageThatAwaitsItsLookup(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		serve(t, b, ">", func(*subscriber.Msg) {})
 		pub := connectTo(t, b, publisher.Config{NeedReceiver: true, CloseTimeout: 100 * time.Millisecond})
@@ -68,7 +68,7 @@ func TestCloseCountsAMessageThatAwaitsItsLookup(t *testing.T) {
 }
 
 func TestLookupContinuesOnTheNextConnection(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		answerLater(t, b, jsapi.StreamNames, inTurn(200*time.Millisecond, ordersNames))
 		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(0, ordersInfo))
@@ -92,7 +92,7 @@ func TestMissingAPICostsOneShortWait(t *testing.T) {
 		"no permission to ask": {true, "$JS.>", "ticks.*"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				const oneWay, count = 10 * time.Millisecond, 5
 				cfg := brokertest.Config{JetStream: tc.hasJetStream, User: "admin", Password: "x"}
 				cfg.Broker.Users = []broker.User{{Name: "admin", Proof: broker.Password("x")},
@@ -130,7 +130,7 @@ func TestMissingAPICostsOneShortWait(t *testing.T) {
 }
 
 func TestConfirmedIsDeafWhileItsStreamIsSilent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		var isSilent atomic.Bool
 		serve(t, b, "orders.new", func(m *subscriber.Msg) {
@@ -182,7 +182,7 @@ func TestMessageWaitsOnlyForItsOwnStream(t *testing.T) {
 		maxRequests int64
 	}{"healthy": {0, 10}, "silent": {time.Hour, count + 2}} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				pub, requests := besideTwoStreams(t, tc.auditDelay)
 				began := time.Now()
 				for n := range 2 * count {
@@ -212,7 +212,7 @@ func TestMessageWaitsOnlyForItsOwnStream(t *testing.T) {
 
 // A subscriber to ">" gets each request, and a server logs each one that it forbids.
 func TestMissingAPIGetsNoRequestPerSubject(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		var requests atomic.Int64
 		serve(t, b, jsapi.StreamNames, func(*subscriber.Msg) { requests.Add(1) })
@@ -230,7 +230,7 @@ func TestMissingAPIGetsNoRequestPerSubject(t *testing.T) {
 }
 
 func TestSlowStreamWithoutAcksDelaysOnlyTheFirstMessage(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		answerLater(t, b, jsapi.StreamNames, inTurn(0, ordersNames))
 		answerLater(t, b, jsapi.StreamInfoOf("ORDERS"), inTurn(700*time.Millisecond, `{"config":{"subjects":["orders.>"],"no_ack":true}}`))
@@ -246,7 +246,7 @@ func TestSlowStreamWithoutAcksDelaysOnlyTheFirstMessage(t *testing.T) {
 }
 
 func TestSilentStreamCostsNoRequestPerID(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const rounds, perRound = 20, 40
 		pub, requests := besideTwoStreams(t, time.Hour)
 		for round := range rounds {

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
@@ -45,7 +45,7 @@ func (f *flaky) serve(nc net.Conn) {
 func TestPublishSyncResult(t *testing.T) {
 	t.Parallel()
 	for name, confirmed := range map[string]bool{"fire and forget": false, "confirmed": true} {
-		t.Run(name, func(t *testing.T) { virtualtime.Test(t, func(t *testing.T) { keepsItsWord(t, confirmed) }) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsItsWord(t, confirmed) }) })
 	}
 }
 

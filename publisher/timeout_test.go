@@ -5,11 +5,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -54,7 +54,7 @@ func callFor5s(t *testing.T, pub *publisher.Publisher, call waitingCall) error {
 
 // inOutage runs test with a publisher whose broker has just been killed. Its URL has a password.
 func inOutage(t *testing.T, isShared bool, test func(*testing.T, *publisher.Publisher)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		url := strings.Replace(b.URL(), "://", "://ann:secret@", 1)
 		var pub *publisher.Publisher
@@ -110,7 +110,7 @@ func TestTimeoutInAnOutageKeepsComparableErrors(t *testing.T) {
 }
 
 func TestTimeoutAfterAReconnectDescribesNoOutage(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		sub := testenv.MustGet[*subscriber.Subscriber](t)(subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial}))
 		defer sub.Close()

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"vigil/broker"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 var (
@@ -166,10 +166,17 @@ func (s *schedule) start() {
 	}
 }
 
+// parallelIfSubtest is for a test in virtual time. It never waits, so it would keep the processors from the tests in real time.
+func parallelIfSubtest(t *testing.T) {
+	if strings.Contains(t.Name(), "/") {
+		t.Parallel()
+	}
+}
+
 // forEachReader runs a script with Replay and Durable, for one subject and for all. The four rules
 // apply to it, too.
 func forEachReader(t *testing.T, s setup, script func(t *testing.T, w *world)) {
-	virtualtime.Parallel(t)
+	parallelIfSubtest(t)
 	for _, s.subject = range []string{"s.a", "s.*"} {
 		for _, s.isDurable = range []bool{false, true} {
 			s := s

@@ -18,7 +18,6 @@ import (
 	"vigil/internal/moment"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -31,7 +30,7 @@ func TestBusyProgram(t *testing.T) {
 	seeds := max(*busySeeds, testenv.Pick(4, 40, 1000))
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := startGateway(t, seed)
 				for range 4 {
 					g.work(g.between(busyStep, 3*time.Second))

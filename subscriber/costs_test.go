@@ -3,11 +3,11 @@ package subscriber
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/jsapi"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // IsReaderReleased reports whether the Subscriber has no reference to the reader of s.
@@ -35,7 +35,7 @@ func TestRefusalCopiesNoSubscriptions(t *testing.T) {
 }
 
 func TestReadersTickTogetherAndNeverLate(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const interval = 450 * time.Millisecond
 		c := connSignal{began: time.Now()}
 		for i := range 100 {

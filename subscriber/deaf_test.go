@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -20,7 +20,7 @@ func TestMissedOnASlowConnection(t *testing.T) {
 	longest, percent := 8*time.Second, testenv.Pick[time.Duration](200, 200, 150)
 	for _, every := range []time.Duration{5 * time.Millisecond, 8 * time.Millisecond, 20 * time.Millisecond} {
 		for after := 50 * time.Millisecond; after < longest; after = after*percent/100 + 10*time.Millisecond {
-			virtualtime.Test(t, func(t *testing.T) { missOnASlowWay(t, every, after, true) })
+			synctest.Test(t, func(t *testing.T) { missOnASlowWay(t, every, after, true) })
 		}
 	}
 }

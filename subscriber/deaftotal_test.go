@@ -2,17 +2,17 @@ package subscriber_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
 // Monitoring reads the report in the outage, and again while the event waits for the new subscription.
 func TestOutageCountsOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		s := startLateSub(t, b, b.URL(), subscriber.Config{Dial: b.Dial})
 		s.link.Heal(t)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -18,7 +18,7 @@ import (
 func TestRestoredPermissionNeedsNoRestart(t *testing.T) {
 	for name, option := range map[string]subscriber.Option{"plain": {}, "Queue": subscriber.Queue("q"), "Durable": asDurable} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { restorePermission(t, option) })
+			synctest.Test(t, func(t *testing.T) { restorePermission(t, option) })
 		})
 	}
 }

@@ -3,10 +3,10 @@ package subscriber
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestPausedReader(t *testing.T) {
@@ -24,7 +24,7 @@ func TestPausedReader(t *testing.T) {
 		{"as long as configured, without success", Block(5 * time.Second), time.Hour, 5 * time.Second, 3},
 		{"until there is space", Block(5 * time.Second), 3 * time.Second, 3 * time.Second, 0},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			q := newQueue(t, Config{Heartbeat: heartbeat.Within(2 * time.Second)}, MaxPending(4, -1), tc.opt)
 			if tc.frees > 0 {
 				timer := time.AfterFunc(tc.frees, func() { q.takeAll() })
@@ -51,7 +51,7 @@ func TestPausedReader(t *testing.T) {
 
 // A message that needs more than half of the queue waits until there is enough space.
 func TestPauseForALargeMessage(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(t, Config{}, MaxPending(-1, 1000), Block(time.Hour))
 		q.read("a", "b")
 		r := q.consumer()
@@ -69,7 +69,7 @@ func TestPauseForALargeMessage(t *testing.T) {
 
 // Close ends a pause of the reader.
 func TestCloseReleasesTheReader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(t, Config{}, MaxPending(1, -1), Block(time.Hour))
 		time.AfterFunc(time.Second, q.subscriber.cancel)
 		start := time.Now()

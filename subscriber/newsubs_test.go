@@ -17,7 +17,6 @@ import (
 	"vigil/internal/client/liveness"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -66,7 +65,7 @@ func (s *lateSub) wantNoResumed(t *testing.T) {
 }
 
 func TestOnlyTheEventWaitsForANewSubscription(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		s := startLateSub(t, b, b.URL(), subscriber.Config{Dial: b.Dial})
 		s.wantNoResumed(t)
@@ -85,7 +84,7 @@ func TestOnlyTheEventWaitsForANewSubscription(t *testing.T) {
 }
 
 func TestWaitForANewSubscriptionHasALimit(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		s := startLateSub(t, b, b.URL(), subscriber.Config{Dial: b.Dial})
 		s.passMessages(t, lateSubOutage+liveness.MaxPongWait-100*time.Millisecond)
@@ -100,7 +99,7 @@ func TestWaitForANewSubscriptionHasALimit(t *testing.T) {
 // A second server begins to answer while the event waits. The subscriber changes to it only if its own is lost again,
 // and then both windows together cover all the time.
 func TestSecondServerDuringTheWaitForANewSubscription(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		first, second := brokertest.Start(t), brokertest.Start(t)
 		second.Freeze(t)
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -137,7 +136,7 @@ func TestSubscriptionWithoutFlushBeforeAnOutage(t *testing.T) {
 		{age: 50 * time.Second, isBusy: true, hasWindow: true},
 		{age: time.Minute, isBusy: true},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b, events := natstest.Start(t), new(eventlog.Log) // Vigil's broker would close the connection meanwhile
 			s := connect(t, b.URL(), subscriber.Config{Dial: b.Dial, OnEvent: events.Add, Heartbeat: heartbeat.Within(time.Minute)})
 			time.Sleep(time.Second)

@@ -2,11 +2,11 @@ package subscriber_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -20,7 +20,7 @@ func TestOnlyMessagesOfTheProgramAreCounted(t *testing.T) {
 		"Workers": {subscriber.Replay(subscriber.Workers("billing"))},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t, brokertest.Config{JetStream: true})
 				pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial}))
 				defer pub.Close()

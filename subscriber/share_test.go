@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -11,7 +12,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -27,7 +27,7 @@ func from(t testing.TB, sub *subscriber.Subscriber) *publisher.Publisher {
 
 // shared runs a test in virtual time, with a subscriber and a publisher on one connection.
 func shared(t *testing.T, test func(*testing.T, *brokertest.Broker, *subscriber.Subscriber, *publisher.Publisher)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		sub, err := subscriber.Connect(t.Context(), "broker", subscriber.Config{Dial: b.Dial})
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
@@ -15,7 +16,6 @@ import (
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 
@@ -25,7 +25,7 @@ import (
 // With Block, a slow handler delays the broker, and no message is lost. The client does not report a dead broker,
 // although it reads nothing for many times the heartbeat's bound.
 func TestBlock(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		block(t, b.URL(), b.Dial)
 	})

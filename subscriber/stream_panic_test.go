@@ -3,10 +3,10 @@ package subscriber
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber/internal/jsclient"
 )
@@ -18,7 +18,7 @@ func (panickingMode) startConsumer(context.Context, jsclient.Caller) error { pan
 
 // A durable reader has a second goroutine, which lives as long as the subscription. A panic must not wait for it.
 func TestPanicOfAReaderIsNotHidden(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		p := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial}))
 		defer p.Close()

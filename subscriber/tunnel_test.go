@@ -5,11 +5,11 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -21,7 +21,7 @@ func (deadTunnel) SetDeadline(time.Time) error { return errors.ErrUnsupported }
 func (deadTunnel) Close() error { return nil }
 
 func TestDrainInADeadTunnel(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := b.Dial(ctx, network, address)

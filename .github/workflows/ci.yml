@@ -21,9 +21,12 @@ jobs:
           fetch-depth: 0 # the check of the API needs earlier commits
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.x" # go.mod would select 1.26.0, which is too old for packaging/go.mod
+          go-version: "1.27.x" # go.mod would select 1.27.0
           check-latest: true
           cache: false # as root, .ci/run has caches of its own
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Allow network namespaces to ordinary users
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run the checks and tests
@@ -41,7 +44,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.x"
+          go-version: "1.27.x"
           check-latest: true
       - name: Run the quick tests
         run: go test -count=1 ./...

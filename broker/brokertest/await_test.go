@@ -6,10 +6,10 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // After AwaitSubscribers the subscription receives every message.
@@ -53,7 +53,7 @@ func (s slowBackend) InProcessConn() (net.Conn, error) {
 
 // AwaitSubscribers waits until the broker has processed a SUB, not only read it.
 func TestReadSubscriptionsAreNotInEffect(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		may := make(chan struct{})
 		b := brokertest.StartBackend(t, func(net.Addr) (brokertest.Backend, error) { return slowBackend{may}, nil })
 		conn, err := b.InProcessConn()

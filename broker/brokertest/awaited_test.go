@@ -5,11 +5,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // worker returns a client in memory with that name and a subscription, perhaps in a queue group.
@@ -172,7 +172,7 @@ func TestEachConnectionIsAwaited(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				script(t, b, func(t testing.TB, bounds ...brokertest.Bound) { t.Helper(); b.AwaitReconnect(t, bounds...) })
 			})
@@ -183,7 +183,7 @@ func TestEachConnectionIsAwaited(t *testing.T) {
 // A client that kept its connection is back when all data that was held back has arrived, even if more
 // data follows all the time.
 func TestAwaitReconnectAfterAPauseAmidTraffic(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		c := worker(t, b, "a", "orders.>")
 		b.Latency(t, 50*time.Millisecond) // so there is always data in the queue
@@ -212,7 +212,7 @@ func TestAwaitReconnectAfterAPauseAmidTraffic(t *testing.T) {
 // AwaitStale waits for the clients of several silent faults. Clients whose connection was closed by a
 // fault do not count.
 func TestAwaitStaleOfSeveralFaults(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		first, second := scripted(t, b, "a"), scripted(t, b, "b")
 		scripted(t, b, "c")
@@ -238,7 +238,7 @@ func TestAwaitStaleTooLate(t *testing.T) {
 		"kill":              {func(b *brokertest.Broker, t testing.TB) { b.Kill(t) }, "Kill has closed the connections itself"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				scripted(t, b, "a")
 				tc.fault(b, t)
@@ -255,7 +255,7 @@ func TestAwaitStaleTooLate(t *testing.T) {
 
 // A client that closes its connection after the broker's FIN has noticed the fault.
 func TestAwaitStaleAfterAFIN(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		c := scripted(t, b, "a")
 		var reading sync.WaitGroup

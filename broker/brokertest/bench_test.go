@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -12,7 +13,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // The cost of a broker for one test. The cleanups of the benchmark itself would only run at its end, so
@@ -61,7 +61,7 @@ func BenchmarkMessage(b *testing.B) {
 
 // Starting and stopping a broker waits for no timer.
 func TestStartStopIsQuick(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		r := &recorder{TB: t}
 		brokertest.Start(r)

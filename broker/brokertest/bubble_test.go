@@ -8,14 +8,13 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
 // With its defaults, nats.go detects a dead broker after six minutes. In virtual time the test is done
 // at once.
 func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		stale := make(chan error, 1)
 		nc, err := nats.Connect("", nats.InProcessServer(b), nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { stale <- err }))
@@ -44,7 +43,7 @@ func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
 
 // Vigil's subscriber detects a dead broker within 2 s by default.
 func TestSubscriberInVirtualTime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Name: "ours", Dial: b.Dial})
 		if err != nil {
@@ -73,7 +72,7 @@ func TestSubscriberInVirtualTime(t *testing.T) {
 }
 
 func TestAwaitIdle(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		nc, err := nats.Connect("", nats.InProcessServer(b))
 		if err != nil {
@@ -97,7 +96,7 @@ func TestAwaitIdle(t *testing.T) {
 // AwaitIdle waits after a Publish, because the message may still be in the broker. Data that a fault
 // holds back does not count as traffic.
 func TestAwaitIdleAfterAMessageAndInABlackHole(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		c := enter(t, b)
 		time.Sleep(time.Second)
@@ -116,7 +115,7 @@ func TestAwaitIdleAfterAMessageAndInABlackHole(t *testing.T) {
 
 // A fault right after AwaitReconnect must not meet a client that still waits for the PONG after its SUBs.
 func TestAwaitReconnectIncludesTheLastPong(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
 		if err != nil {
@@ -139,7 +138,7 @@ func TestAwaitReconnectIncludesTheLastPong(t *testing.T) {
 
 // The PONG after a later SUB is no part of the reconnect. Here it waits after messages that the client does not read.
 func TestAwaitReconnectIgnoresLaterPings(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
 		if err != nil {

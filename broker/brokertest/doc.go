@@ -116,8 +116,7 @@
 //
 // A bubble has no sockets, so the client must run in this process and be created in the bubble.
 // Such a test should not be parallel: nats.go shares timers between all its connections, and a
-// timer must not be used outside of its bubble. Go 1.26's race detector can crash in a bubble
-// (go.dev/issue/78156). To avoid that, use "go test -race -cpu 1".
+// timer must not be used outside of its bubble.
 //
 // Virtual time stops while a goroutine waits for a mutex, and nats.go holds its mutex during a login. So a bubble can
 // hang if a fault such as Latency delays a reconnect while the program or the guard calls nats.go. Test that in real time.

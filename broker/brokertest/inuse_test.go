@@ -14,7 +14,6 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/kitreport"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // outage is a fault and its end.
@@ -48,7 +47,7 @@ func TestClientIsConnectedAfterAwaitReconnect(t *testing.T) {
 	for kind, start := range watchedClients {
 		for name, o := range outages {
 			t.Run(kind+","+name, func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := brokertest.Start(t)
 					client := start(t, b, "a", heartbeat.Default(), func(connection.Event) {})
 					synctest.Wait()
@@ -67,7 +66,7 @@ func TestClientIsConnectedAfterAwaitReconnect(t *testing.T) {
 
 // Without its report, the second publisher would look like a standby connection of the first one.
 func TestIdleClientsWithOneNameAreAllAwaited(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		first := startPublisher(t, b, "a", heartbeat.Default(), func(connection.Event) {})
 		second := startPublisher(t, b, "a", heartbeat.Default(), func(connection.Event) {})
@@ -105,7 +104,7 @@ func (c slowConn) Read(b []byte) (int, error) {
 }
 
 func TestTrialLoginIsNoReconnect(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		nc := connect(b.URL(), nats.InProcessServer(&slowTrial{broker: b}), guard.Option(guard.Config{}))
 		defer nc.Close()
@@ -119,7 +118,7 @@ func TestTrialLoginIsNoReconnect(t *testing.T) {
 func TestAwaitReconnectWaitsUntilAConnectionIsInUse(t *testing.T) {
 	for _, state := range []kitreport.State{kitreport.Connecting, kitreport.Standby} {
 		t.Run(string(state), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				scripted(t, b, "a")
 				b.Reset(t)
@@ -138,7 +137,7 @@ func TestAwaitReconnectWaitsUntilAConnectionIsInUse(t *testing.T) {
 }
 
 func TestStandbyWithTheSubscriptionsIsAReconnect(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "a").subscribe("orders")
 		b.AwaitConnect(t).Crash(t)
@@ -152,7 +151,7 @@ func TestStandbyWithTheSubscriptionsIsAReconnect(t *testing.T) {
 }
 
 func TestIdleStandbyNeedsNoReplacement(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "a")
 		startStandby(t, b)
@@ -164,7 +163,7 @@ func TestIdleStandbyNeedsNoReplacement(t *testing.T) {
 
 // A subscriber keeps its standby connection for a while after a doubt, and does not replace it.
 func TestStandbyWithSubscriptionsNeedsNoReplacement(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "a").subscribe("orders")
 		b.Freeze(t)
@@ -179,7 +178,7 @@ func TestStandbyWithSubscriptionsNeedsNoReplacement(t *testing.T) {
 
 // A full queue can stop a client's reader before the PONG that ends its reconnect.
 func TestConnectionWithMessagesIsInUse(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "a").subscribe("orders")
 		b.Reset(t)

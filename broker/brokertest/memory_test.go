@@ -3,12 +3,12 @@ package brokertest_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // enter returns a client in memory that is subscribed to orders.>.
@@ -92,7 +92,7 @@ func TestFaultsInMemory(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				script(t, b, enter(t, b))
 			})

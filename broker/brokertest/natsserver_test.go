@@ -5,6 +5,7 @@ package brokertest_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -13,7 +14,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func init() {
@@ -41,7 +41,7 @@ func TestMissedWithAMappedSubject(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := start(t)
 				early := b.Publish(t, "old", []byte("early"))
 				subscribe(t, connectInMemory(t, b), "new")

@@ -12,14 +12,13 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // eachInBubble runs f on each kind of broker, in virtual time.
 func eachInBubble(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
 	for name, start := range brokers {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { f(t, start(t)) })
+			synctest.Test(t, func(t *testing.T) { f(t, start(t)) })
 		})
 	}
 }
@@ -55,7 +54,7 @@ func TestLimitCountsFromTheFault(t *testing.T) {
 }
 
 func TestLaterFaultDoesNotExtendTheLimit(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		slow := scripted(t, b, "slow")
 		b.Client("slow").Crash(t)
@@ -89,7 +88,7 @@ func TestBackDoesNotDependOnTheCall(t *testing.T) {
 
 // A client may keep its silent connection. The timeline then agrees with AwaitStale.
 func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		c := scripted(t, b, "app")
 		b.Crash(t)
@@ -111,7 +110,7 @@ func TestTimelineOfAClientThatDialsAgain(t *testing.T) {
 
 // A silent broker cannot see who dials. That must not pass a client that has noticed nothing.
 func TestDialsOfOthersAreNoDetection(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		slow, quick := scripted(t, b, "a"), scripted(t, b, "b")
 		dial := func() {
@@ -134,7 +133,7 @@ func TestDialsOfOthersAreNoDetection(t *testing.T) {
 
 // The guard dials while its old connection is open. A client that only sends PINGs must not get the credit.
 func TestDialCountsForNoneOfTwoClients(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		deaf, good := scripted(t, b, "a"), scripted(t, b, "b")
 		b.Crash(t)
@@ -169,7 +168,7 @@ func TestSeveralOfVigilsClientsNotice(t *testing.T) {
 func TestOnlyItsOwnClientReplacesAConnection(t *testing.T) {
 	for name, fault := range map[string]func(*brokertest.Target, testing.TB){"Crash": (*brokertest.Target).Crash, "Freeze": (*brokertest.Target).Freeze} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				old := worker(t, b, "a", "orders")
 				fault(b.Client("a"), t)

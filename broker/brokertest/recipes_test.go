@@ -3,13 +3,13 @@ package brokertest_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -83,7 +83,7 @@ func TestRecipes(t *testing.T) {
 			"vigil and nats.go's defaults": {both(vigilApp, deaf), false},
 		} {
 			t.Run(recipe+"/"+name, func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := brokertest.Start(t)
 					got, stop := client.start(t, b)
 					defer stop()

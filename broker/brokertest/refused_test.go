@@ -5,6 +5,7 @@ package brokertest_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -13,7 +14,6 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // restricted start a broker whose user may have two subscriptions, but none to "secret".
@@ -42,7 +42,7 @@ func TestRefusedSubscriptionsDoNotCount(t *testing.T) {
 	for name, start := range restricted {
 		for transport, withTLS := range map[string]bool{"plain": false, "TLS": true} {
 			t.Run(name+"/"+transport, func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := start(t, brokertest.Config{User: "app", Password: "p", TLS: withTLS})
 					nc := connectInMemory(t, b, nats.UserInfo("app", "p"))
 					b.BlackHole(t, brokertest.FromBroker) // the kit must not depend on the client getting the -ERR
@@ -68,7 +68,7 @@ func TestRefusedSubscriptionsDoNotCount(t *testing.T) {
 }
 
 func TestSubscriptionsThatNewPermissionsRefuse(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		denied := "first"
 		b := natstest.Start(t, natstest.Config{Server: func(o *server.Options) { o.Users = usersWithout(denied) }})
 		nc := connectInMemory(t, b, nats.UserInfo("app", "p"))

@@ -18,7 +18,6 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/kitreport"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 
@@ -33,7 +32,7 @@ func passes(t *testing.T, wait func(t testing.TB, within brokertest.Bound)) bool
 
 // AwaitStale waits for all connections that were open when the broker fell silent, and for no others.
 func TestAwaitStaleWaitsForAll(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		early, quick, deaf := scripted(t, b, "early"), scripted(t, b, "quick"), scripted(t, b, "deaf")
 		early.Conn.Close() // closed before the fault
@@ -66,7 +65,7 @@ func TestAwaitStaleWaitsForAll(t *testing.T) {
 
 // A subscriber that never sends a PING cannot detect a crash. The waits must not overlook it if another client passes.
 func TestWaitsCountASubscriberWithoutPings(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		subscribe := func() {
 			c := wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
@@ -97,7 +96,7 @@ func TestWaitsCountASubscriberWithoutPings(t *testing.T) {
 // The broker's answer to a SUB completes no login while a fault holds the connection's data back.
 func TestHeldLoginWithASubIsNoConnection(t *testing.T) {
 	for _, lines := range []string{"PING\r\nSUB a 1\r\n", "SUB a 1\r\nPING\r\n", "SUB a 1\r\n"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			redial := func() {
 				c := wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
@@ -121,7 +120,7 @@ func TestHeldLoginWithASubIsNoConnection(t *testing.T) {
 // The timeline names clients that did not notice the crash before the restarted host reset their
 // connection.
 func TestTimelineTellsWhoDidNotNotice(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "deaf")
 		b.Crash(t)
@@ -137,7 +136,7 @@ func TestTimelineTellsWhoDidNotNotice(t *testing.T) {
 
 // AwaitStale fails at once if no client was connected, even if clients have noticed an earlier fault.
 func TestAwaitStaleWithoutClients(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		start := time.Now()
 		wantFailure := func(bounds ...brokertest.Bound) {
@@ -168,7 +167,7 @@ func TestAwaitStaleWithoutClients(t *testing.T) {
 
 // A PONG that is on its way completes a login during a one-way fault. The other clients must still notice that fault.
 func TestAwaitStaleAfterALoginDuringTheFault(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		old := scripted(t, b, "old")
 		late := wrapRaw(t, testenv.MustGet[net.Conn](t)(b.InProcessConn()))
@@ -195,7 +194,7 @@ func TestAwaitReconnectAfterAFreeze(t *testing.T) {
 			func(b *brokertest.Broker, t testing.TB) { b.Heal(t) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				gone, kept := enter(t, b), enter(t, b)
 				fault.make(b, t)
@@ -253,7 +252,7 @@ func TestClientsThatHaveJustGoneAreNotAwaited(t *testing.T) {
 
 // Connections without a name are identified by their subscriptions. They may come back in any order.
 func TestAwaitReconnectOfConnectionsWithoutAName(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		scripted(t, b, "")
 		scripted(t, b, "").subscribe("orders.new")
@@ -274,7 +273,7 @@ func TestAwaitReconnectOfConnectionsWithoutAName(t *testing.T) {
 // A client that suspects the broker has two connections for a moment. If a fault affects both and the
 // client closes the standby connection, only one must come back.
 func TestASpareConnectionNeedNotComeBack(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		enter(t, b)
 		spare := scripted(t, b, "a")
@@ -298,7 +297,7 @@ func wantUnaware(t *testing.T, b *brokertest.Broker, name string, within time.Du
 
 // The dials of one client do not count for another, even if its PINGs look like a heartbeat's.
 func TestAwaitStaleOfAClientThatOnlyPings(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		deaf, quick := scripted(t, b, "deaf"), scripted(t, b, "quick")
 		b.Crash(t)
@@ -317,7 +316,7 @@ func TestAwaitStaleOfAClientThatOnlyPings(t *testing.T) {
 func TestAwaitStaleHasEachDetectionTime(t *testing.T) {
 	for kind, start := range watchedClients {
 		t.Run(kind, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				lost := make(chan time.Time, 16)
 				onEvent := func(e connection.Event) {
@@ -355,7 +354,7 @@ func TestAwaitStaleRightAfterARecovery(t *testing.T) {
 	for kind, start := range watchedClients {
 		for name, d := range map[string]brokertest.Direction{"to": brokertest.ToBroker, "from": brokertest.FromBroker, "both": brokertest.Both} {
 			t.Run(kind+","+name, func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := brokertest.Start(t)
 					start(t, b, "a", heartbeat.Default(), func(connection.Event) {})
 					start(t, b, "b", heartbeat.Default(), func(connection.Event) {})
@@ -376,7 +375,7 @@ func TestAwaitStaleRightAfterARecovery(t *testing.T) {
 func TestAwaitStaleReturnsAfterTheEvent(t *testing.T) {
 	for kind, start := range watchedClients {
 		t.Run(kind, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				var isLost atomic.Bool
 				start(t, b, "a", heartbeat.Default(), func(e connection.Event) {
@@ -399,7 +398,7 @@ func TestAwaitStaleReturnsAfterTheEvent(t *testing.T) {
 func TestAwaitStaleAfterALateReportOfARecovery(t *testing.T) {
 	for name, fault := range map[string]func(*brokertest.Broker, testing.TB){"Crash": (*brokertest.Broker).Crash, "Freeze": (*brokertest.Broker).Freeze} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				c := scripted(t, b, "a")
 				report := func(s kitreport.State) { kitreport.Send(c.Conn, kitreport.Port{}, s) }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,7 +16,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
@@ -193,7 +193,7 @@ func wantNoResponders(t *testing.T, nc *nats.Conn, subject string) {
 
 // Status 503 arrives after the PONG that checks the request, and the reader repeats its request at once.
 func TestLateStatusRefusesAPullRequest(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const pull = "far.CONSUMER.MSG.NEXT.ORDERS.billing"
 		b := brokertest.Start(t)
 		reader, api := connectInMemory(t, b), connectInMemory(t, b)
@@ -217,7 +217,7 @@ func TestLateStatusRefusesAPullRequest(t *testing.T) {
 }
 
 func TestLostConsumerInVirtualTime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		js := apiOf(t, connectInMemory(t, b), "")
 		testenv.MustGet[natsjs.Stream](t)(js.CreateStream(t.Context(), natsjs.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))
@@ -233,7 +233,7 @@ func TestLostConsumerInVirtualTime(t *testing.T) {
 
 // The wait for status 503 does not change the times that a test asserts in a bubble.
 func TestReaderHasExactTimesInVirtualTime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		js := apiOf(t, connectInMemory(t, b, nats.PingInterval(time.Second), nats.ReconnectJitter(0, 0)), "")
 		testenv.MustGet[natsjs.Stream](t)(js.CreateStream(t.Context(), natsjs.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))

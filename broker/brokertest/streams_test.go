@@ -3,6 +3,7 @@ package brokertest_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -12,7 +13,6 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -38,7 +38,7 @@ func TestStreamsSurviveARestart(t *testing.T) {
 
 func TestJetStreamInVirtualTime(t *testing.T) {
 	for _, name := range []string{"first", "second"} { // nothing of one bubble may reach the next
-		t.Run(name, func(t *testing.T) { virtualtime.Test(t, storeThroughFaults) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, storeThroughFaults) })
 	}
 }
 
@@ -72,7 +72,7 @@ func storeThroughFaults(t *testing.T) {
 func TestRestartWithMaxAgeInVirtualTime(t *testing.T) {
 	watchdog := time.AfterFunc(testenv.Patience, func() { panic("virtual time does not advance") })
 	defer watchdog.Stop()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{JetStream: true})
 		pub := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial}))
 		defer pub.Close()

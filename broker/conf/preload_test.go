@@ -3,6 +3,7 @@ package conf
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
@@ -11,12 +12,11 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // The later JWT counts, whether it is preloaded or stored. A push without an effect is refused.
 func TestLaterJWTCounts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		text, pair := testenv.MustGet[string](t), testenv.MustGet[nkeys.KeyPair](t)
 		operator, key := pair(nkeys.CreateOperator()), text(pair(nkeys.CreateAccount()).PublicKey())
 		issue := func(key, name string) string {

@@ -5,9 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // Reread refuses a file that has become empty or was cut off, and a file that includes such a file. It
@@ -40,7 +39,7 @@ func TestReread(t *testing.T) {
 					}
 				}
 			}
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				put(c.was, c.usersWas)
 				f, err := Read(path)
 				if err != nil {
@@ -62,7 +61,7 @@ func TestReread(t *testing.T) {
 // Reread waits until another program has written the whole file.
 func TestRereadWaitsForTheWriter(t *testing.T) {
 	path := write(t, "nats.conf", "port: 4222\nauthorization { token: s3cret }\n")
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f, err := Read(path)
 		if err != nil {
 			t.Fatal(err)

@@ -16,7 +16,6 @@ import (
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // diskRig runs scripts against a broker with the accounts A and B, whose disk it controls. Time passes only in "sleep".
@@ -57,7 +56,7 @@ const commonStreams = `stream O; stream S; stream Q "retention":"workqueue"; str
 // because the copies of the files are slow.
 func withDiskRig(t *testing.T, name string, test func(*diskRig)) {
 	t.Run(name, func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := &diskRig{t: t}
 			r.start(t.TempDir(), &jetstream.SlowDisk{MayLosePower: strings.Contains(name, "crash"), SkipsRealSync: true})
 			r.run(commonStreams)

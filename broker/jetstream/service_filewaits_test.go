@@ -4,10 +4,10 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestFileWaits(t *testing.T) {
@@ -22,7 +22,7 @@ func TestFileWaits(t *testing.T) {
 		"at the stop":  {stopping: true, held: time.Hour, want: time.Second, warnings: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var log strings.Builder
 				s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}).(*streamService)
 				s.served.Store(!c.starting)

@@ -14,7 +14,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // connectToStore starts a broker with the streams in dir, and returns a connection to it.
@@ -38,7 +37,7 @@ func deliverJob(t *testing.T, nc *nats.Conn) *nats.Msg {
 func TestAckIsWrittenSoon(t *testing.T) {
 	for name, isBusy := range map[string]bool{"idle": false, "busy": true} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				dir, crashed := t.TempDir(), t.TempDir()
 				nc := connectToStore(t, dir)
 				testenv.Must(t, deliverJob(t, nc).Ack())
@@ -75,7 +74,7 @@ func readFiles(t *testing.T, dir string) map[string]string {
 
 // Pull requests that only get heartbeats and expire cause no commit.
 func TestIdleBrokerWritesNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		nc := connectToStore(t, dir)
 		testenv.Must(t, deliverJob(t, nc).AckSync())

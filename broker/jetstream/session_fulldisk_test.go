@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -18,13 +19,12 @@ import (
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // While the disk is full, new messages for streams on disk are refused, and those for streams in
 // memory are stored. A message larger than the free space is refused before it is written.
 func TestFullDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const mb = 1 << 20
 		streams := jetstream.New(jetstream.Config{Dir: t.TempDir()})
 		var free atomic.Int64
@@ -58,7 +58,7 @@ func TestFullDisk(t *testing.T) {
 
 // A purge frees the files at once if the disk is full, also before any message was refused.
 func TestPurgeFreesFilesOnFullDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const mb = 1 << 20
 		dir := t.TempDir()
 		streams := jetstream.New(jetstream.Config{Dir: dir})

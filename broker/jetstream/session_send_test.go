@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -11,7 +12,6 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // The scripts of these tests are explained at diskRig.
@@ -99,7 +99,7 @@ func TestFlowControlPassesSync(t *testing.T) {
 
 // A publisher waits for each sync of a slow disk. A worker with a backlog in the same stream does not wait.
 func TestTimesOnSlowDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const syncTime = 10 * time.Millisecond
 		r := &diskRig{t: t}
 		r.start(t.TempDir(), &jetstream.SlowDisk{SyncTime: syncTime, SkipsRealSync: true})

@@ -2,6 +2,7 @@ package login_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
@@ -10,13 +11,12 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // As in nats-server, an account that expires keeps its imports and exports. An account that has expired
 // before it is first read has none.
 func TestExpiredAccountKeepsImportsAndExports(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, expires := newAuthority(t, "x"), time.Now().Add(time.Hour)
 		var keys []string
 		var signers []nkeys.KeyPair

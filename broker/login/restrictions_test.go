@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
@@ -18,7 +19,6 @@ import (
 	"vigil/broker"
 	"vigil/broker/login"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
@@ -181,7 +181,7 @@ func (l expiryLog) Write(line []byte) (int, error) {
 }
 
 func TestExpiredOperatorIsLoggedOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		expiringAt := func(at time.Time) *login.Operator {
 			return validClaims.with(ofOperator, `"exp":0`, fmt.Sprint(`"exp":`, at.Unix())).operator(t)
 		}

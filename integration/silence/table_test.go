@@ -19,9 +19,9 @@ package silence_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // path is the way from the clients to a server. A fault of the network is always at the server's machine.
@@ -86,5 +86,5 @@ func TestInMemory(t *testing.T) {
 func inBubble(t *testing.T, f func(*testing.T)) {
 	emptyPools()
 	defer emptyPools()
-	virtualtime.Test(t, f)
+	synctest.Test(t, f)
 }

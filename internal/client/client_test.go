@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -148,7 +147,7 @@ func TestContextIsReleased(t *testing.T) {
 
 // The end of Config.Context also ends a Connect that keeps trying.
 func TestContextEndsConnect(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t) // whose peer has not started
 		why := errors.New("enough")
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -202,7 +201,7 @@ func TestWaitingCallsAtTheEnd(t *testing.T) {
 
 // OnEvent may call Close, even after the client has closed itself.
 func TestCloseInTheLastEvent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -229,7 +228,7 @@ func TestCloseInTheLastEvent(t *testing.T) {
 }
 
 func TestErrorOfConnect(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		_, err := Connect(t.Context(), address, r.config(Config{}))
 		synctest.Wait()

@@ -5,10 +5,10 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestConfigIsValidated(t *testing.T) {
@@ -36,7 +36,7 @@ func TestConfigIsValidated(t *testing.T) {
 }
 
 func TestLoggerGetsEveryEvent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		var log bytes.Buffer // written by the events' goroutine, for which Close waits

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/pki"
 	"vigil/internal/wire"
 )
@@ -91,7 +90,7 @@ func TestCrashAtEachStepOfReconnect(t *testing.T) {
 	for _, usesTLS := range []bool{false, true} {
 		for step := range int32(steps) {
 			t.Run(fmt.Sprintf("TLS %v, step %d", usesTLS, step), func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					r := newRig(t)
 					var cfg Config
 					if usesTLS {
@@ -142,7 +141,7 @@ func (r *rig) muteAtSubs(nc net.Conn) net.Conn { return &mutedAtSubs{Conn: nc, p
 
 // A new connection would answer at once, but only the stalled one has the messages.
 func TestStallAfterTheSubsLosesNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		received := r.beginRestart(Config{}, r.muteAtSubs)
 		defer r.end()
@@ -156,7 +155,7 @@ func TestStallAfterTheSubsLosesNothing(t *testing.T) {
 }
 
 func TestCloseWhileTheSubsWait(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.beginRestart(Config{}, r.muteAtSubs)
 		defer r.end()

@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/search"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // queuedConn delays the server's first answers, as the queue of a busy server does.
@@ -67,7 +67,7 @@ func TestReconnectToLateServer(t *testing.T) {
 		{"subscriptions that hang after a restart", []delays{refused, {0, 0, time.Hour}, prompt}, 15 * s},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				r.peer.start()
 				script := append([]delays{prompt}, tc.dials...)

@@ -6,10 +6,10 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // changingName is a name server. Its answers are 192.0.2.1, 192.0.2.2 and so on, up to the address that ends with last.
@@ -35,7 +35,7 @@ func TestNameMovesDuringTheDial(t *testing.T) {
 		"the same with a single attempt": {last: 255, usesFirst: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				r.peer.start()
 				defer r.peer.stop()

@@ -8,19 +8,19 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/humantime"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // When a host is back, the client connects with the next new SYN, and does not wait until the kernel repeats an old
 // one.
 func TestReconnectsSoonWhenTheHostIsBack(t *testing.T) {
 	testenv.NeedAll(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		var gone, most, under atomic.Int64
@@ -67,7 +67,7 @@ func TestReconnectsSoonWhenTheHostIsBack(t *testing.T) {
 
 // Connections of parallel dials that are not needed are closed.
 func TestLateDialsAreClosed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		r.net.Cut(address)
@@ -108,7 +108,7 @@ func TestDialTimeoutIsNamed(t *testing.T) {
 		return nil, ctx.Err()
 	}
 	for attempt, want := range map[time.Duration]time.Duration{0: DefaultAttemptTimeout, time.Minute: DefaultAttemptTimeout, time.Second: time.Second} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			cl := newClient([]server{{address: "127.0.0.1:4222"}}, Config{AttemptTimeout: attempt}.withDefaults())
 			defer cl.finishClosing()

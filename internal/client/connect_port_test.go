@@ -6,14 +6,13 @@ import (
 	"net"
 	"strings"
 	"testing"
-
-	"vigil/internal/testenv/virtualtime"
+	"testing/synctest"
 )
 
 func TestSilenceAtAnUnusualPortHasAHint(t *testing.T) {
 	for url, hasHint := range map[string]bool{"broker:8222": true, "broker:4222": false} {
 		t.Run(url, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				r.peer.script = func(c *peerConn) { io.Copy(io.Discard, c.nc) }
 				r.peer.start()

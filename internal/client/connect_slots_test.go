@@ -4,9 +4,8 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestAttemptSlots(t *testing.T) {
@@ -23,7 +22,7 @@ func TestAttemptSlots(t *testing.T) {
 		"the host is silent":              {time.Minute, time.Hour, "a", false, silentSlotTime},
 		"the search ends":                 {time.Minute, login, "a", true, login},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var slots attemptSlots
 			var others sync.WaitGroup
 			began := time.Now()

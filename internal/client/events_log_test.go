@@ -12,7 +12,6 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // defaultLogOf runs a test in virtual time, and returns the kinds of the events that slog.Default() got meanwhile.
@@ -20,7 +19,7 @@ func defaultLogOf(t *testing.T, test func(*rig)) string {
 	var out bytes.Buffer
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&out) // the initial slog.Default() writes there
-	virtualtime.Test(t, func(t *testing.T) { test(newRig(t)) })
+	synctest.Test(t, func(t *testing.T) { test(newRig(t)) })
 	var kinds []string
 	for _, match := range regexp.MustCompile(`event=(\w+) .* name=logged`).FindAllStringSubmatch(out.String(), -1) {
 		kinds = append(kinds, match[1])

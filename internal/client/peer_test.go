@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/wire"
 )
@@ -310,7 +309,7 @@ func bubble(t *testing.T, cfg Config, test func(r *rig)) {
 // bubbleOf is like bubble, but calls prepare with the peer before the client connects.
 func bubbleOf(t *testing.T, cfg Config, prepare func(p *peer), test func(r *rig)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		prepare(r.peer)
 		r.peer.start()

@@ -11,7 +11,6 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -45,7 +44,7 @@ func TestBadGreetings(t *testing.T) {
 		"MSG without its end": {says(plainInfo + "MSG a 1 3\r\nabcdef"), "protocol violation: wire: unknown protocol operation"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				r.peer.script = tc.script
 				r.peer.start()

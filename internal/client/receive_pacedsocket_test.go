@@ -4,9 +4,8 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // steadySocket always has size bytes to read.
@@ -29,7 +28,7 @@ func TestPacedSocket(t *testing.T) {
 		{"the socket is never empty", true, 2 * readSize, 0},
 		{"the line delivers", false, 100, 0},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := pacedSocket{Conn: steadySocket{size: tc.size}, isOn: new(atomic.Bool)}
 			s.isOn.Store(tc.isOn)
 			began, buf := time.Now(), make([]byte, readSize)

@@ -3,10 +3,10 @@ package client
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestJetStreamAway(t *testing.T) {
@@ -22,7 +22,7 @@ func TestJetStreamAway(t *testing.T) {
 		{"both answer", "good", "good", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				other := newPeer(t, r.net)
 				r.peer.info.ConnectURLs, r.peer.info.Cluster, r.peer.answer = []string{"other:4222", address}, "c", tt.own

@@ -8,12 +8,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/failover"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
@@ -43,7 +43,7 @@ func TestNoPausedWaitBehindProxy(t *testing.T) {
 		wantWait bool
 	}{"direct": {4222, true}, "proxy": {5222, false}} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				first, second := r.peer, newPeer(t, r.net)
 				first.addr, first.info.Port = "127.0.0.1:4222", c.infoPort

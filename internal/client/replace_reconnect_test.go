@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/auth"
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -100,7 +100,7 @@ func TestReconnectsWithoutLimit(t *testing.T) {
 }
 
 func TestTriesOtherServers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.info.ConnectURLs = []string{"other:4222", "nats://bad url", address}
 		r.peer.start()
@@ -272,7 +272,7 @@ func TestWaitsStartAgain(t *testing.T) {
 }
 
 func TestFirstConnectFails(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		_, err := Connect(t.Context(), "nats://user:secret@broker:4222", r.config(Config{}))
 		if err == nil || err.Error() != "connect nats://broker:4222: connection refused; is a broker listening there?" {
@@ -287,7 +287,7 @@ func TestFirstConnectFails(t *testing.T) {
 }
 
 func TestKeepTrying(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -373,7 +373,7 @@ func TestCloseAtAnyTime(t *testing.T) {
 		"greeting":  func(r *rig) { r.net.Freeze(address); time.Sleep(time.Minute) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
 				r.peer.start()
 				r.connect(Config{})
@@ -410,7 +410,7 @@ func TestCloseAtAnyTime(t *testing.T) {
 }
 
 func TestCloseFromOnEvent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		var cl *Client

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
@@ -16,7 +17,6 @@ import (
 	"vigil/internal/client/merge"
 	"vigil/internal/client/search"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -31,7 +31,7 @@ type twoServers struct {
 
 func withTwoServers(t *testing.T, cfg Config, lines Lines, test func(c *twoServers)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.net.SetBuffer(4 << 20) // a peer must not block while it sends
 		r.peer.info.ConnectURLs, r.peer.info.Cluster = []string{"other:4222", address}, "c"

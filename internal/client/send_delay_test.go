@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/search"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/pki"
 )
 
@@ -112,7 +112,7 @@ func TestWaitAfterRestart(t *testing.T) {
 // nats.go tries again every 2 s, plus up to 0.1 s, or up to 1 s with TLS.
 func TestWaitAfterRestartCoversNatsGo(t *testing.T) {
 	for hasTLS, want := range map[bool]time.Duration{false: 2350 * time.Millisecond, true: 3250 * time.Millisecond} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
 			var cfg Config
 			if hasTLS {
@@ -142,7 +142,7 @@ func TestNoWaitIfOnlyTheConnectionEnds(t *testing.T) {
 }
 
 func TestWaitAtALateFirstConnection(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.connect(Config{NoWait: true})
 		r.publish("1")

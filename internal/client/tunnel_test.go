@@ -6,11 +6,11 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // sshChannel behaves like a channel of an SSH connection. It has no deadlines, and its Close only sends a message. That waits
@@ -41,7 +41,7 @@ func (c sshChannel) Close() error {
 // inDeadTunnel runs a test after the client has lost a server that it reaches through a tunnel. Its reader and its writer
 // both wait for that tunnel. The test must close the client.
 func inDeadTunnel(t *testing.T, test func(r *rig)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.peer.start()
 		defer r.peer.stop()

@@ -4,16 +4,16 @@ package lab
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/subscriber"
 )
 
 func TestClientWaitsForALateBroker(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		b.Freeze(t)
 		time.AfterFunc(StartTimeout/2, func() { b.Thaw(t) })

@@ -4,13 +4,12 @@ package lab
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestPauseMeter(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := NewPauseMeter()
 		defer m.Close()
 		time.Sleep(time.Minute) // its ticks come on time

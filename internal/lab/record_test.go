@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // A record reads what a reporter writes, however the bytes are split.
@@ -64,7 +62,7 @@ func TestRecordOutput(t *testing.T) {
 }
 
 func TestRecordAwait(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := NewRecord()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -30,7 +30,7 @@ func TestCallWaitsForSlowServers(t *testing.T) {
 		{name: "no answer", ignored: 100, requests: 4, timesOut: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				server, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
 				testenv.Must(t, err)

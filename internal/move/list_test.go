@@ -3,11 +3,11 @@ package move
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 
@@ -40,7 +40,7 @@ func TestListIsComplete(t *testing.T) {
 		{"an empty page", []string{`{"total":2}`}, "0 of 2"},
 		{"a deletion between pages", []string{`{"total":3,"streams":[` + a + `]}`, `{"total":2,"streams":[` + a + `]}`, both}, ""},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			server := brokertest.Start(t)
 			conn, err := publisher.Connect(t.Context(), server.URL(), publisher.Config{Dial: server.Dial})
 			testenv.Must(t, err)

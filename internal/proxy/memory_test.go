@@ -5,12 +5,12 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -25,7 +25,7 @@ func TestNothingFollowsAPartOfAMessage(t *testing.T) {
 
 // The server cannot get a PING while its client pauses in the middle of a message.
 func TestPauseInsideAMessageIsNoLoss(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		server, lost := newPeer(&stubConn{out: io.Discard}), make(chan *connection.Loss)
 		server.beginMessage(connection.Tally{})
 		inBackground(func() { lost <- server.watcher(heartbeat.Default(), func(liveness.Decision) {}).Run(nil) })

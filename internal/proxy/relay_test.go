@@ -9,12 +9,12 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wire"
 )
 
@@ -147,7 +147,7 @@ func TestRelayAllocatesNothing(t *testing.T) {
 }
 
 func TestBufferGrowsAndShrinks(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		from := &stubConn{nextRead: unlimited}
 		r := stubRelay(wire.FromBroker, from, io.Discard)
 		sizeAfter := func(stream string) int {

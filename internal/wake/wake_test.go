@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wake/pairs"
 )
 
@@ -127,7 +126,7 @@ func (w *world) wantOneLine(text string) {
 // withWaker calls f in virtual time. It returns after the Waker's Close.
 func withWaker(t *testing.T, former []pairs.Pair, f func(*world, *Waker)) *world {
 	w := &world{t: t, file: former}
-	virtualtime.Test(t, func(*testing.T) {
+	synctest.Test(t, func(*testing.T) {
 		waker := newWaker(w, former, port, w, slog.New(slog.NewTextHandler(&w.log, nil)))
 		defer waker.Close()
 		w.locked(func() { f(w, waker) })

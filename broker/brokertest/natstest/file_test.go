@@ -232,13 +232,13 @@ func (f *failing) Fatalf(format string, args ...any) {
 // An invalid file fails the test, with the place of the mistake. So does a file that lacks a part of its logins.
 func TestWrongFile(t *testing.T) {
 	for conf, want := range map[string]string{
-		"max_payload: many":                          "nats.conf:1:",
-		"port: $NATSTEST_PORT\n\nmax_payloud: 5":     `nats.conf:3: unknown field "max_payloud"`,
-		"\ninclude other.conf":                       "other.conf:2: unknown field",
-		"a: [":                                       "nats.conf: Parse error on line 1",
-		"\nauthorization { token: $NATSTEST_TOKEN }": "nats.conf:2: the test needs the environment variable NATSTEST_TOKEN",
-		"authorization { include absent.conf }":      "absent.conf:1: the test needs this file",
-		"include " + strings.Repeat("../", 99) + "x": "leads above the root directory",
+		"max_payload: many":                      "nats.conf:1:",
+		"port: $NATSTEST_PORT\n\nmax_payloud: 5": `nats.conf:3: unknown field "max_payloud"`,
+		"\ninclude other.conf":                   "other.conf:2: unknown field",
+		"a: [":                                   "nats.conf: Parse error on line 1",
+		"\nauthorization { token: $NATSTEST_TOKEN }":                                          "nats.conf:2: the test needs the environment variable NATSTEST_TOKEN",
+		"authorization { include absent.conf }":                                               "absent.conf:1: the test needs this file",
+		"include " + strings.Repeat("../", 99) + "x":                                          "leads above the root directory",
 		"authorization { token: $NATSTEST_TOKEN }\ncluster { authorization: $authorization }": "NATSTEST_TOKEN",
 	} {
 		file := inDir(t, map[string]string{"nats.conf": conf, "other.conf": "\nunknown: 1"})

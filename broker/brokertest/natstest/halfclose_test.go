@@ -9,13 +9,13 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // A client that half-closes gets the answers to all its input, and then a FIN without a delay.
@@ -28,7 +28,7 @@ func TestHalfClose(t *testing.T) {
 	} {
 		for _, ending := range []string{"FIN", "FIN below TLS", "close_notify"} {
 			t.Run(fmt.Sprintf("%s, %s", name, ending), func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) { checkHalfClose(t, start(t, brokertest.Config{TLS: ending != "FIN"}), ending) })
+				synctest.Test(t, func(t *testing.T) { checkHalfClose(t, start(t, brokertest.Config{TLS: ending != "FIN"}), ending) })
 			})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -16,14 +17,13 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // nats-server works in virtual time, too.
 func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := natstest.Start(t)
 		nc, err := nats.Connect("", nats.InProcessServer(b))
 		if err != nil {

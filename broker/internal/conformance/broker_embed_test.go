@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,7 +16,6 @@ import (
 	"vigil/broker"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
@@ -159,7 +159,7 @@ func TestStartIsImmediate(t *testing.T) {
 // Start waits for nothing and allocates little. Unlike its duration, this does not depend on the
 // machine.
 func TestStartDoesLittle(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l, err := memnet.New().Listen("broker:4222")
 		testenv.Must(t, err)
 		begun := time.Now()

@@ -16,7 +16,6 @@ import (
 	"vigil/broker"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
@@ -30,7 +29,7 @@ func onLameDuck(ctx context.Context, b *broker.Broker) <-chan error {
 }
 
 func lameBubble(t *testing.T, cfg broker.Config, f func(t *testing.T, b *broker.Broker, n *memnet.Network)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
 		testenv.Must(t, err)

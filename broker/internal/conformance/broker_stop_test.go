@@ -10,11 +10,11 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/testkit/pki"
 )
@@ -134,7 +134,7 @@ func startWithSubscribers(t *testing.T, n int) (b *broker.Broker, subs []*rawCli
 }
 
 func TestStopDoesNotWarnWithoutMessages(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, log := memnet.New(), new(leafLog)
 		network.SetBuffer(16)
 		l, err := network.Listen(memAddress)
@@ -165,7 +165,7 @@ func TestStopWithFrozenSubscribers(t *testing.T) {
 		"idle, short context": {false, 50 * time.Millisecond, 25 * time.Millisecond, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b, _, log := startWithSubscribers(t, 3)
 				if c.hasBacklog {
 					publishBacklog(t, b)
@@ -200,7 +200,7 @@ type blockingConn struct{ net.Conn }
 func (blockingConn) SetReadDeadline(time.Time) error { return nil }
 
 func TestStopWithABlockedReadLoop(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		l, err := network.Listen(memAddress)
 		testenv.Must(t, err)
@@ -217,7 +217,7 @@ func TestStopWithABlockedReadLoop(t *testing.T) {
 }
 
 func TestCancelEndsTheStop(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b, _, _ := startWithSubscribers(t, 1)
 		publishBacklog(t, b)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -233,7 +233,7 @@ func TestCancelEndsTheStop(t *testing.T) {
 
 // Lame duck mode ends with Shutdown while the subscriber still reads.
 func TestLameDuckWaitsForASlowSubscriber(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b, subs, _ := startWithSubscribers(t, 1)
 		publishBacklog(t, b)
 		go b.LameDuck(t.Context()) // the broker's cleanup waits for the stop

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -21,7 +22,6 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/broker/websocket"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/testkit/pki"
 )
@@ -180,7 +180,7 @@ func (c brokenOutputConn) Write(p []byte) (int, error) {
 
 // After a failed write, a client takes no share of its queue group. It is closed even if it continues to send.
 func TestFailedWriteEndsAnOpenInput(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		inner, err := n.Listen(memAddress)
 		testenv.Must(t, err)

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
@@ -20,7 +20,7 @@ const memAddress = "broker:4222"
 
 // bubble runs f in virtual time, with a broker on an in-memory network.
 func bubble(t *testing.T, cfg broker.Config, f func(t *testing.T, n *memnet.Network)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
 		testenv.Must(t, err)

@@ -14,14 +14,13 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
 // systemClientGets runs f in virtual time, with a broker named hub and a client of its system account
 // that subscribes to everything. It returns all that the client has received until the broker has stopped.
 func systemClientGets(t *testing.T, f func(t *testing.T, b *broker.Broker, conn net.Conn)) (received string) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
 		testenv.Must(t, err)

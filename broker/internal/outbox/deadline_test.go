@@ -8,7 +8,6 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/internal/failover"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // If a connection has taken all queued output and then stalls again, it gets the whole
@@ -104,7 +103,7 @@ func TestOutboxDeadlinePassesInAStandstill(t *testing.T) {
 // seen that the queue is empty. It then writes new output, for which the deadline
 // applies, too.
 func TestOutboxStallOfAWriterAboutToEnd(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newOutboxRig(false, 0, 1000)
 		var writer func()
 		r.stream.spawn = func(f func()) { writer = f } // the test acts as the writer for a while
@@ -158,7 +157,7 @@ func (n slowNetwork) TCP() failover.TCP {
 
 // The write deadline counts from the last acknowledgement, even if the socket takes no output for longer.
 func TestWriteDeadlineOnSlowNetwork(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, ended := slowNetwork{time.Now().Add(25 * time.Second)}, make(chan closing.Reason, 1)
 		var q Queue
 		q.Init(network, Options{MaxPending: 1 << 20, WriteDeadline: 10 * time.Second, OnClose: func(r closing.Reason) { ended <- r }})
@@ -187,7 +186,7 @@ func TestWriteDeadlineOfBusyClient(t *testing.T) {
 		{"the deadline begins at the limit", true, true, busyBacklog, 15 * time.Second},
 		{"below it, only without data about TCP", true, true, busyBacklog - 100, 70 * time.Second},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			begun, ended := time.Now(), make(chan closing.Reason, 1)
 			var q Queue
 			q.Init(fullBuffer{slowNetwork{begun.Add(time.Minute)}}, Options{

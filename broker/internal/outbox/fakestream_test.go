@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // fakeStream is a transport that takes as many bytes as the test allows.
@@ -149,7 +149,7 @@ func newOutboxRig(calls bool, room, limit int) *outboxRig {
 func bothForms(t *testing.T, test func(t *testing.T, calls bool)) {
 	for name, calls := range map[string]bool{"writer goroutine": false, "called": true} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { test(t, calls) })
+			synctest.Test(t, func(t *testing.T) { test(t, calls) })
 		})
 	}
 }

@@ -3,7 +3,7 @@ package service
 import "unicode/utf8"
 
 // JSONLength returns the number of bytes that package json writes for a string, without the quotes. For invalid UTF-8,
-// it is an upper bound: Go 1.26 escapes the replacement character, and later versions do not.
+// it is an upper bound: it counts the replacement character as escaped.
 func JSONLength(text string) int {
 	n := 0
 	for i := 0; i < len(text); {

@@ -2,10 +2,10 @@ package stale
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // nats.go fails to connect if a PING arrives before the first PONG.
@@ -22,7 +22,7 @@ func TestFirstPingWaitsAfterAStall(t *testing.T) {
 }
 
 func TestFirstPingIsLeftToAHeartbeatThatIsAlmostDue(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, heartbeat.Config{Idle: 2500 * ms, Interval: 2 * time.Second, Probes: 2}, unknownTCP)
 		c.closesAfter(t, NoAnswer, 6500*ms, 6500*ms+idleSlack)
 		if n := c.pings.Load(); n != 2 {

@@ -2,14 +2,14 @@ package stale
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/failover"
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestGoneHostIsFoundDespiteMoreMessages(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, acksUntil(0))
 		c.Attend()
 		time.Sleep(time.Second)
@@ -23,7 +23,7 @@ func TestGoneHostIsFoundDespiteMoreMessages(t *testing.T) {
 
 // The usual heartbeat sends no PING in this time, so only those of the hostCheck can show the power loss.
 func TestBusyClientLosesPower(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, acksUntil(5*time.Second))
 		c.Attend()
 		c.closesAfter(t, HostGone, 5*time.Second, 7*time.Second)
@@ -31,7 +31,7 @@ func TestBusyClientLosesPower(t *testing.T) {
 }
 
 func TestAcksWithoutProgressAreNoSignOfLife(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, func(*fakeConn) failover.TCP {
 			return failover.TCP{Known: true, Acked: 100, Unacked: 1, Backoff: 1, SinceAck: 300 * ms}
 		})
@@ -41,7 +41,7 @@ func TestAcksWithoutProgressAreNoSignOfLife(t *testing.T) {
 }
 
 func TestUnreachableClientStaysUntilItIsDismissed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, defaults, acksUntil(0))
 		c.isIdle.Store(true)
 		c.Attend()

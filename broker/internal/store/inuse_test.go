@@ -6,11 +6,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/internal/store/vfs"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // sharedDisk is a disk on which another program opens files, as on Windows.
@@ -58,7 +58,7 @@ func (waitWhile) End(error)             {}
 func TestFilesInUseAtRandom(t *testing.T) {
 	for seed := range uint64(testenv.Pick(5, 100, 5000)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				cutPower(t, seed, func(d *disk) vfs.FS {
 					shared := sharedDisk{d, func(string) bool { return d.rand.IntN(2) == 0 }}
 					return vfs.Waiting(shared, waitWhile(func() bool { return true }).begin)
@@ -113,7 +113,7 @@ func TestCheckpointWaitsForAFile(t *testing.T) {
 	for _, file := range []string{"streams/1/state", "streams/1/state.copy", "streams/1/state.new", "streams/2/0", "streams/2/state.copy", "streams/2", "journal"} {
 		for _, stops := range []bool{false, true} {
 			t.Run(fmt.Sprint(file, " stops=", stops), func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) { waitInCheckpoint(t, file, stops) })
+				synctest.Test(t, func(t *testing.T) { waitInCheckpoint(t, file, stops) })
 			})
 		}
 	}

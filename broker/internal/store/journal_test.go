@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // scheduler runs a committer and a checkpoint one at a time. Each one waits before it renames or
@@ -71,7 +70,7 @@ func (s *scheduler) leave() {
 // returns which of n waiting goroutines continues. runWork returns the number of committed
 // messages and the first error.
 func runWork(t *testing.T, d *disk, choose func(n int) int) (committed uint64, err error) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &scheduler{disk: d}
 		cfg := small(s)
 		cfg.JournalSize, cfg.Background = 1, s.background

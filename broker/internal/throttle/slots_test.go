@@ -5,14 +5,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // After failed work, the slot stays unused for a while. Successful work has no such
 // effect.
 func TestSlotsAfterFailures(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := NewSlots(1, OldestFirst)
 		ended := time.Now()
 		for _, step := range []struct {
@@ -54,7 +52,7 @@ func TestSlotsAfterFailures(t *testing.T) {
 
 // A client that gets no slot before its deadline does not delay others.
 func TestSlotsTooLate(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := NewSlots(1, OldestFirst)
 		holder := Slot{slots: l, deadline: time.Now().Add(time.Minute)}
 		if err := holder.Resume(); err != nil {
@@ -74,7 +72,7 @@ func TestSlotsTooLate(t *testing.T) {
 
 // Preferred clients come first, and are not delayed by failures of others.
 func TestSlotsPrefers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := NewSlots(1, OldestFirst)
 		var got []string
 		for _, c := range []struct {

@@ -4,16 +4,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // The logins of a search overlap, but the program's callbacks do not.
 func TestLoginCallbacksRunOneAtATime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		turn := make(chan struct{}, 1)
 		var running atomic.Int64
 		options := nats.Options{TokenHandler: func() string {

@@ -4,11 +4,10 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestSentTextsAreDropped(t *testing.T) {
@@ -23,7 +22,7 @@ func TestSentTextsAreDropped(t *testing.T) {
 
 // A large message has many TLS records. Their waits must not add up.
 func TestOnlyTheFirstRecordWaitsForSpace(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		socket, server := net.Pipe()
 		defer server.Close()
 		options := &nats.Options{AllowReconnect: true, ReconnectBufSize: 1, FlusherTimeout: time.Minute}

@@ -5,9 +5,7 @@
 // {"test": name, "ok": false, "error": text}; {"event": "kill"} asks whoever
 // started this to kill the broker and start another at the same address.
 import assert from "node:assert/strict";
-import { webcrypto } from "node:crypto";
 
-globalThis.crypto ??= webcrypto; // Node 18 has it under another name only
 const { connect, createInbox, headers, NoRespondersError, RequestError, TimeoutError } =
   await import("@nats-io/transport-node");
 

@@ -3,10 +3,8 @@
 //
 // It prints a line when the job begins. The job ends with standard input.
 // The program exits with 0 if its ack is confirmed, and MESSAGES have arrived on "news".
-import { webcrypto } from "node:crypto";
 import { readFileSync, writeSync } from "node:fs";
 
-globalThis.crypto ??= webcrypto; // Node 18 has it under another name only
 const { connect } = await import("@nats-io/transport-node");
 const { jetstream, jetstreamManager } = await import("@nats-io/jetstream");
 

@@ -3,9 +3,7 @@
 //
 // Standard output has the payload of each message as a JSON string, one a line. It
 // ends when standard input does.
-import { webcrypto } from "node:crypto";
 
-globalThis.crypto ??= webcrypto; // Node 18 has it under another name only
 const { connect } = await import("@nats-io/transport-node");
 
 const [servers, subject, options] = process.argv.slice(2);

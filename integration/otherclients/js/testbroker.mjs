@@ -2,12 +2,10 @@
 // that vanishes? Usage: node --test testbroker.mjs, with $VIGIL the program
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { webcrypto } from "node:crypto";
 import { createInterface } from "node:readline";
 import test from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-globalThis.crypto ??= webcrypto; // Node 18 has it under another name only
 const { connect } = await import("@nats-io/transport-node");
 
 // startBroker starts a broker and returns its URL, and the function ask, which makes

@@ -14,7 +14,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -54,7 +53,7 @@ func TestLastEventIsSeen(t *testing.T) {
 			"Drain without a connection": func(c client) error { return c.Drain(context.Background()) },
 		} {
 			t.Run(kind+", "+end, func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := brokertest.Start(t)
 					cfg := subscriber.Config{Dial: b.Dial}
 					if len(end) > len("Close") {
@@ -95,7 +94,7 @@ func seeLast(seen *atomic.Bool) func(connection.Event) {
 
 // If Connect fails, OnEvent has received the last event before Connect returns.
 func TestLastEventOfAConnectThatFails(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for kind, connect := range clients {
 			var seen atomic.Bool
 			_, err := connect(t.Context(), "nats://127.0.0.1:4222", seeLast(&seen), subscriber.Config{Dial: refuse})
@@ -108,7 +107,7 @@ func TestLastEventOfAConnectThatFails(t *testing.T) {
 
 // A program with two clients closes one when the other is closed.
 func TestCloseFromOnEventOfAnother(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		for first, connectFirst := range clients {
 			for second, connectSecond := range clients {
@@ -135,7 +134,7 @@ func TestClientsThatCloseEachOther(t *testing.T) {
 	for first, connectFirst := range clients {
 		for second, connectSecond := range clients {
 			t.Run(first+", "+second, func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := brokertest.Start(t)
 					var one, other client
 					var err error
@@ -168,7 +167,7 @@ func TestClientsThatCloseEachOther(t *testing.T) {
 func TestCloseWithALockThatOnEventNeeds(t *testing.T) {
 	for kind, connect := range clients {
 		t.Run(kind, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				lock := make(chan bool, 1) // a mutex; the bubble's clock advances while a goroutine waits for a channel
 				last := make(chan bool)
@@ -199,7 +198,7 @@ func TestCloseFromOnEvent(t *testing.T) {
 	for kind, connect := range clients {
 		for _, at := range []connection.EventKind{connection.EventConnected, connection.EventSuspect, connection.EventLost, connection.EventRetrying, connection.EventResumed} {
 			t.Run(kind+", "+at.String(), func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					b := brokertest.Start(t)
 					var c client
 					made, last := make(chan bool), make(chan bool)

@@ -9,11 +9,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -83,7 +83,7 @@ func TestRetryCapLimitsEveryWait(t *testing.T) {
 		}
 		for fault, serve := range servers {
 			t.Run(fault+", "+longest.String(), func(t *testing.T) {
-				virtualtime.Test(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					addr, network := answerInMemory(t, serve)
 					check(t, addr, subscriber.Config{Dial: network.DialContext})
 				})

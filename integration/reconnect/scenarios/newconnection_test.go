@@ -8,13 +8,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/subscriber"
 )
@@ -25,7 +25,7 @@ func TestFirstWaitAfterAShortConnection(t *testing.T) {
 	t.Parallel()
 	for _, life := range []time.Duration{0, 100 * time.Millisecond, 3 * time.Second, time.Minute} {
 		t.Run(life.String(), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				var all []*eventlog.Log
 				for range 20 {
@@ -50,7 +50,7 @@ func TestBrokerEndsEveryConnection(t *testing.T) {
 	t.Parallel()
 	for _, life := range []time.Duration{0, time.Millisecond, time.Second} {
 		t.Run(life.String(), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { endEach(t, life) })
+			synctest.Test(t, func(t *testing.T) { endEach(t, life) })
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -23,7 +24,6 @@ import (
 	"vigil/connection"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/pki"
 	"vigil/subscriber"
 )
@@ -210,7 +210,7 @@ func TestServerPutIntoPlainInfo(t *testing.T) {
 
 // By default, an attempt to connect may last as long as there is progress. AttemptTimeout limits the whole attempt.
 func TestAttemptTimeoutLimitsEverything(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		// The server sends one byte of a long INFO at a time, so there is always progress.
 		slow, network := answerInMemory(t, func(c net.Conn) {
 			tick := time.NewTicker(20 * time.Millisecond)

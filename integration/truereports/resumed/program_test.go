@@ -10,6 +10,7 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,7 +21,6 @@ import (
 	"vigil/internal/proxy"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 	"vigil/subscriber"
 )
@@ -47,7 +47,7 @@ type startFunc func(t *testing.T, dial dialer, events *eventlog.Log)
 func forEachDriver(t *testing.T, test func(*testing.T, startFunc)) {
 	for name, start := range map[string]startFunc{"subscriber": startSubscriber, "guard": startGuard, "proxy": startProxy} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { test(t, start) })
+			synctest.Test(t, func(t *testing.T) { test(t, start) })
 		})
 	}
 }

@@ -2,13 +2,12 @@ package liveness
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestStallDoesNotUseUpTheTimeOfADial(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const stall = 5 * latePong
 		ticks := make(chan time.Time)
 		go func() { // ends with the test

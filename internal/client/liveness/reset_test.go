@@ -3,10 +3,10 @@ package liveness
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // An error of this machine, such as a local address that is gone, does not end the resets. Only the server's answer does.
@@ -29,7 +29,7 @@ func TestOnlyAnAnswerEndsTheResets(t *testing.T) {
 		{"refused", present, closed, false},
 		{"the local address is gone", gone, open.Addr(), true},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			repeatReset(t.Context(), tc.local, tc.remote)
 			took := time.Since(began)

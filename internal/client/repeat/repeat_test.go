@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 )
 
 const wait = 250 * time.Millisecond
@@ -48,7 +47,7 @@ func (c *fakeConn) do(timeout time.Duration, f func(context.Context) error) erro
 // run runs a test in virtual time. It also fails if a goroutine is left.
 func run(t *testing.T, name string, f func(*testing.T, *fakeConn)) {
 	t.Run(name, func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) { f(t, &fakeConn{done: make(chan struct{}), start: time.Now()}) })
+		synctest.Test(t, func(t *testing.T) { f(t, &fakeConn{done: make(chan struct{}), start: time.Now()}) })
 	})
 }
 

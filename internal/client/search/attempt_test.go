@@ -8,9 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 func TestOverlappingAttempts(t *testing.T) {
@@ -27,7 +26,7 @@ func TestOverlappingAttempts(t *testing.T) {
 		{"a paused server", true, OneAtATime, time.Hour, []float64{0}},
 		{"a reset ends the pause", true, OneAtATime, 10 * time.Second, []float64{0, 10, 11}},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			var got []float64
 			host := hostOf(nil, "a")
@@ -61,7 +60,7 @@ func TestOverlappingAttempts(t *testing.T) {
 
 // A server that continues sends INFO on all connections in its queue. It must get only one login.
 func TestAnswerEndsOtherAttempts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var otherEndedAfter time.Duration
 		host := hostOf(nil, "a")
@@ -85,7 +84,7 @@ func TestAnswerEndsOtherAttempts(t *testing.T) {
 }
 
 func TestConnectedAttemptDelaysTheNextServer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var connected string
 		host := hostOf(nil, "a", "b")
 		host.Connected = func(t Target) { connected = t.Address }
@@ -117,7 +116,7 @@ func TestLoginTimeout(t *testing.T) {
 		{"the server has restarted", []Outcome{NotListening, NoInfo}, false, maxQueueTime},
 		{"the INFO was late", nil, true, maxQueueTime},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var got time.Duration
 			var tries []try
 			for _, outcome := range tc.earlier {
@@ -151,7 +150,7 @@ func TestLateAttemptStaysOpen(t *testing.T) {
 		{"another address of the name has answered", Request{}, true, FirstProgressTimeout, false},
 		{"each server is tried once", Request{Once: true}, false, FirstProgressTimeout, false},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			New(t.Context(), tc.request, scriptedHost(func(a Attempt) *Failure {
 				if tc.hasAnswer {
 					a.Answered()
@@ -208,7 +207,7 @@ func TestAttemptsAtOneAddress(t *testing.T) {
 		{"neither an ended attempt nor a login becomes late", true, []try{closeAtOnce, slowLogin},
 			"0s try, 0s closed, 0s try"},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			var events []string
 			record := func(event string) {
@@ -233,7 +232,7 @@ func TestAttemptsAtOneAddress(t *testing.T) {
 }
 
 func TestContextEndsWithItsAttempt(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var ofAttempt context.Context
 		host := hostOf(func(ctx context.Context, _ string) *Failure {
 			ofAttempt = ctx
@@ -249,7 +248,7 @@ func TestContextEndsWithItsAttempt(t *testing.T) {
 }
 
 func TestRunWaitsForItsCallbacks(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		host := scriptedHost(func(a Attempt) *Failure {
 			a.Connected()
 			time.Sleep(time.Second)

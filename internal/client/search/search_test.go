@@ -12,9 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // hostOf returns a host whose connections are the addresses that try accepts.
@@ -37,7 +36,7 @@ func staySilent(ctx context.Context, _ string) *Failure {
 }
 
 func TestLateAnswerCounts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const delay = 3 * time.Second
 		var attempts atomic.Int32
 		host := hostOf(func(ctx context.Context, address string) *Failure {
@@ -58,7 +57,7 @@ func TestLateAnswerCounts(t *testing.T) {
 
 // A program's own dialer cannot be interrupted. It must not delay the result, and its connection must be closed.
 func TestResultDoesNotWaitForOtherAttempts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		host := hostOf(func(_ context.Context, address string) *Failure {
 			if address == "slow" {
 				time.Sleep(time.Minute)
@@ -76,7 +75,7 @@ func TestResultDoesNotWaitForOtherAttempts(t *testing.T) {
 }
 
 func TestSearchContinuesAtAnotherServer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
 		s := New(t.Context(), Request{}, hostOf(func(_ context.Context, address string) *Failure {
 			if address == "a" {
@@ -92,7 +91,7 @@ func TestSearchContinuesAtAnotherServer(t *testing.T) {
 }
 
 func TestSearchReturnsToAnInterruptedAttempt(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		s := New(t.Context(), Request{}, hostOf(func(ctx context.Context, address string) *Failure {
 			if time.Since(began) == 0 {
@@ -116,7 +115,7 @@ func TestSearchEndsWithoutAResult(t *testing.T) {
 		{"each server was tried once", Request{Once: true}, 0},
 		{"it is stopped", Request{}, time.Second},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			s := New(ctx, tc.request, hostOf(func(context.Context, string) *Failure { return &Failure{Outcome: NotListening} }, "a", "b"))
@@ -132,7 +131,7 @@ func TestSearchEndsWithoutAResult(t *testing.T) {
 
 // A paused server puts all its clients in doubt. Searches that end while they wait must not change the limit.
 func TestDoubtsCauseFewLogins(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for pause := range 2 {
 			var logins atomic.Int32
 			host := hostOf(func(ctx context.Context, address string) *Failure {

@@ -29,8 +29,8 @@ import (
 const Node = "node"
 
 const (
-	// minNode is the oldest Node version that the client supports.
-	minNode = 18
+	// minNode is the oldest Node version that the scripts are tested with.
+	minNode = 26
 	// installTimeout limits "npm ci", which downloads seven small packages.
 	installTimeout = 3 * time.Minute
 	// npmGrace is how long to wait for npm's child processes after npm was killed, because they may keep its output open.

@@ -47,7 +47,7 @@ func TestInstall(t *testing.T) {
 
 func TestNoNode(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	if _, err := Install(t.Context()); !errors.Is(err, errors.ErrUnsupported) || !strings.Contains(err.Error(), "needs Node 18 and npm") {
+	if _, err := Install(t.Context()); !errors.Is(err, errors.ErrUnsupported) || !strings.Contains(err.Error(), "needs Node 26 and npm") {
 		t.Error(err)
 	}
 }

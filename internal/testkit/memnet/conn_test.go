@@ -13,8 +13,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 const broker = "broker:4222"
@@ -22,7 +20,7 @@ const broker = "broker:4222"
 // bubble runs f in a synctest bubble with a new Network.
 func bubble(t *testing.T, f func(t *testing.T, n *Network)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) { f(t, New()) })
+	synctest.Test(t, func(t *testing.T) { f(t, New()) })
 }
 
 // connected listens at broker and returns the two ends of a connection to it.

@@ -5,7 +5,7 @@
 // net.Pipe has no buffer: a Write waits until the peer reads. With a real kernel, a Write succeeds even
 // if the peer never reads the data. Tests of dead connections need this behaviour.
 //
-//	virtualtime.Test(t, func(t *testing.T) {
+//	synctest.Test(t, func(t *testing.T) {
 //		n := memnet.New()
 //		l, err := n.Listen("broker:4222")
 //		...

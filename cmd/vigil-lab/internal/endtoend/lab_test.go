@@ -11,8 +11,7 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"vigil/cmd/vigil-lab/internal/experiments"
 	"vigil/internal/lab"

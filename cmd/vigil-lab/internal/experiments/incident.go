@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -117,7 +116,7 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		return nil, err
 	}
 	var all []Result
-	id := uuid.NewString()
+	id := uuid.New().String()
 	for k, broker := range lab.Brokers() {
 		members := slices.Concat(stages[2*k].Members, stages[2*k+1].Members)
 		for _, c := range clientsOf(broker) {

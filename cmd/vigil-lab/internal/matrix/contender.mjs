@@ -10,9 +10,7 @@
 //
 // If OPTIONS has "behindProxy", ADDRESS is that of vigil proxy. The proxy then reports when the connection is
 // lost and when it works again, because only the proxy knows the cause.
-import { webcrypto } from "node:crypto";
 
-globalThis.crypto ??= webcrypto; // nats.js needs it, and Node 18 does not define it
 const { connect } = await import("@nats-io/transport-node");
 
 // The size of a published message in bytes, as in clientprocess.go.

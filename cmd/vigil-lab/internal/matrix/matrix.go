@@ -18,8 +18,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -339,7 +338,7 @@ func (m Matrix) Run(ctx context.Context) (found Findings, err error) {
 		return Findings{}, fmt.Errorf("lab: matrix: %w", d.fatalErr)
 	}
 	d.found.sort()
-	id := uuid.NewString()
+	id := uuid.New().String()
 	for k := range d.found.Cells {
 		d.found.Cells[k].RunID = id
 	}

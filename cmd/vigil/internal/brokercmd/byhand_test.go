@@ -12,7 +12,6 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/embedded"
 	"vigil/internal/testkit/faultproxy"
 )
@@ -71,7 +70,7 @@ func TestByHandReportsErrors(t *testing.T) {
 }
 
 func TestByHandFollowsTheControl(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		proxy := startInMemory(t, nil)
 		in, keyboard := io.Pipe()
 		var out strings.Builder

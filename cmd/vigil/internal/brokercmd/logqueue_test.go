@@ -7,8 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // slowWriter takes a second for each write.
@@ -20,7 +18,7 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 func TestLogQueueReportsDroppedLines(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var out slowWriter
 		q := startLogQueue("vigil", &out, 4)
 		for n := range 6 {
@@ -38,7 +36,7 @@ func TestLogQueueReportsDroppedLines(t *testing.T) {
 }
 
 func TestLogQueueWaitsForASlowReaderAtTheEnd(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var out slowWriter
 		var want strings.Builder
 		q := startLogQueue("vigil", &out, maxLogQueue)
@@ -53,7 +51,7 @@ func TestLogQueueWaitsForASlowReaderAtTheEnd(t *testing.T) {
 }
 
 func TestLogQueueEndsWithoutAReader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		defer r.Close()
 		q := startLogQueue("vigil", w, 4)

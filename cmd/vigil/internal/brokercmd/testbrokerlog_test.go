@@ -9,13 +9,12 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/memnet"
 )
 
 // There are more clients than the broker has warnings for, so it also counts the rest.
 func TestKillWithQueuedOutputLogsNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		network := memnet.New()
 		network.SetBuffer(4 << 10)

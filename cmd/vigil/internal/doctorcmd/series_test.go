@@ -3,10 +3,10 @@ package doctorcmd
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/doctor"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wait"
 )
 
@@ -21,7 +21,7 @@ func TestSeriesCountsTimeWithoutAnswer(t *testing.T) {
 		{"overloaded", 3 * time.Second, 4 * timeout, errSeriesTooLong},
 		{"dead", time.Hour, timeout, context.DeadlineExceeded},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ask := countAnswers(func(ctx context.Context, _ doctor.Message) ([][]byte, error) {
 				if err := wait.For(ctx, c.roundTrip); err != nil {
 					return nil, err

@@ -15,7 +15,6 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/internal/doctor"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/wait"
 	"vigil/publisher"
 )
@@ -65,7 +64,7 @@ func TestSilenceOverHTTP(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				s := &silence{limit: testLimit}
 				dial := func(context.Context, string, string) (net.Conn, error) {
 					client, server := net.Pipe()
@@ -102,7 +101,7 @@ func TestSilenceOverNATS(t *testing.T) {
 		"slow route":  {time.Hour, testLimit * 3 / 4, 2 * testLimit},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				pub, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial})
 				testenv.Must(t, err)

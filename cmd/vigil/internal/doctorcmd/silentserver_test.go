@@ -6,11 +6,11 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/cli"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 )
 
@@ -20,7 +20,7 @@ func TestPausedServerIsExplained(t *testing.T) {
 		"nats://broker:4222": diagnosis,
 		"nats://broker:4333": diagnosis + ", or this is its monitoring port",
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			dial := func(context.Context, string, string) (net.Conn, error) {
 				conn, silent := net.Pipe()
 				t.Cleanup(func() { silent.Close() })

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/auth"
@@ -18,7 +19,6 @@ import (
 	"vigil/internal/cli"
 	"vigil/internal/doctor"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/internal/testkit/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -33,7 +33,7 @@ func TestSlowConfirmationIsUnknown(t *testing.T) {
 
 // The first server has a short answer. The answer of the second one takes 2 s on the link.
 func TestAskWaitsForAnArrivingAnswer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		servers, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
 		testenv.Must(t, err)

@@ -7,9 +7,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"unicode/utf16"
-
-	"vigil/internal/testenv/virtualtime"
 )
 
 // The byte order marks.
@@ -63,7 +62,7 @@ func TestLineNeedsNoLaterInput(t *testing.T) {
 		"\n": "", "a\n": "a", "\xef\n": "\xef", markUTF8 + "\n": "",
 		markUTF16LE + "a\x00\n\x00": "a", markUTF16BE + "\x00a\x00\n\xd8\x3d": "a",
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r, w := io.Pipe()
 			defer r.Close()
 			go io.WriteString(w, typed)

@@ -18,7 +18,6 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/cli"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -118,7 +117,7 @@ func publishNumbers(t *testing.T, b *brokertest.Broker, n int) string {
 }
 
 func TestPubReportsAnEarlierLoss(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		pub, input := startPub(t, b, pubFlags{}, publisher.Config{})
 		b.Crash(t)
@@ -141,7 +140,7 @@ func TestPubReportsDroppedMessages(t *testing.T) {
 
 func TestPubWaitsWithAFullBuffer(t *testing.T) {
 	for timeout, wantErr := range map[time.Duration]string{0: "", time.Second: "with a full buffer: no answer within 1s (--timeout)"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			pub, input := startPub(t, b, pubFlags{timeout: timeout}, publisher.Config{AwayBuffer: 200})
 			b.Kill(t)
@@ -160,7 +159,7 @@ func TestPubWaitsWithAFullBuffer(t *testing.T) {
 
 // The input ends during the outage. Some messages have arrived without a confirmation, and others have not arrived.
 func TestConfirmedAndDropRepeats(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		var out slowOutput
 		sub := startSub(t, b, subFlags{subscription: subscriptionFlags{dropRepeats: true}, wait: time.Minute}, subscriber.Config{}, &out)
@@ -197,7 +196,7 @@ func (o *slowOutput) Write(p []byte) (int, error) {
 func (o *slowOutput) WriteString(s string) (int, error) { return o.Write([]byte(s)) }
 
 func TestSubWaitDoesNotCountPrinting(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		out := slowOutput{delay: 5 * time.Second}
 		sub := startSub(t, b, subFlags{wait: 2 * time.Second}, subscriber.Config{}, &out)
@@ -212,7 +211,7 @@ func TestSubWaitDoesNotCountPrinting(t *testing.T) {
 }
 
 func TestSubWaitPrintsMessagesInFlight(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		var out slowOutput
 		sub := startSub(t, b, subFlags{wait: 100 * time.Millisecond}, subscriber.Config{}, &out)
@@ -229,7 +228,7 @@ func TestSubWaitPrintsMessagesInFlight(t *testing.T) {
 func TestSubWaitEndsInAnOutage(t *testing.T) {
 	for _, wait := range []time.Duration{100 * time.Millisecond, 10 * time.Second} {
 		for name, fault := range map[string]func(*brokertest.Broker, testing.TB){"crash": (*brokertest.Broker).Crash, "kill": (*brokertest.Broker).Kill} {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
 				sub := startSub(t, b, subFlags{wait: wait}, subscriber.Config{}, io.Discard)
 				fault(b, t)
@@ -254,7 +253,7 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 		{why: "--count", flags: subFlags{count: 900}, wantNote: "not printed: %d messages"},
 		{why: "a full queue", flags: subFlags{wait: time.Second}, maxPending: 10, wantErr: "the output is incomplete", wantNote: "dropped: %d messages"},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			out := slowOutput{delay: time.Minute}
 			sub := startSub(t, b, tc.flags, subscriber.Config{MaxPending: tc.maxPending}, &out)
@@ -272,7 +271,7 @@ func TestSubReportsDiscardedMessages(t *testing.T) {
 
 // Without a later message, the output must not stay in the buffer, even if the queue had more messages.
 func TestSubFlushesBeforeRepeats(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		r, w := io.Pipe()
 		sub := startSub(t, b, subFlags{subscription: subscriptionFlags{dropRepeats: true}}, subscriber.Config{}, w)
@@ -290,7 +289,7 @@ func TestSubFlushesBeforeRepeats(t *testing.T) {
 }
 
 func TestSubCountFailsAfterAGap(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		out := slowOutput{delay: time.Minute}
 		sub := startSub(t, b, subFlags{count: 20}, subscriber.Config{MaxPending: 10}, &out)
@@ -305,7 +304,7 @@ func TestSubCountFailsAfterAGap(t *testing.T) {
 
 // The reader takes some output and then stops. The report includes the messages in the printer's buffer.
 func TestSubEndsWithABlockedOutput(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		r, w := io.Pipe()
 		defer r.Close()
@@ -329,7 +328,7 @@ func TestSubEndsWithABlockedOutput(t *testing.T) {
 // Two messages go into the stale connection, and three stay in the queue.
 func TestLastCountOfPub(t *testing.T) {
 	for _, confirmed := range []bool{false, true} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t)
 			pub, input := startPub(t, b, pubFlags{guarantee: guaranteeFlags{confirmed: confirmed}, timeout: time.Second}, publisher.Config{})
 			send(input, 1, 1)

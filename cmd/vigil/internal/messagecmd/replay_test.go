@@ -4,11 +4,11 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -16,7 +16,7 @@ import (
 // The output takes two messages. Then it fails, or blocks until Ctrl-C.
 func TestDurableAcksOnlyWrittenMessages(t *testing.T) {
 	for _, end := range []string{"closed pipe", "canceled"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := brokertest.Start(t, brokertest.Config{JetStream: true})
 			pub, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial})
 			testenv.Must(t, err)

@@ -5,19 +5,19 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
 
 func TestCountLeavesTheRestToTheQueueGroup(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		group := subscriptionFlags{queue: "workers"}
 		var rest strings.Builder
@@ -33,7 +33,7 @@ func TestCountLeavesTheRestToTheQueueGroup(t *testing.T) {
 }
 
 func TestCountInAQueueGroupReportsDrops(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		r, out := io.Pipe()
 		defer out.Close()
@@ -49,7 +49,7 @@ func TestCountInAQueueGroupReportsDrops(t *testing.T) {
 }
 
 func TestReportFailsWithItsOutput(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, out := io.Pipe()
 		out.Close()
 		sub := startSub(t, brokertest.Start(t), subFlags{report: true, wait: time.Second}, subscriber.Config{}, out)
@@ -58,7 +58,7 @@ func TestReportFailsWithItsOutput(t *testing.T) {
 }
 
 func TestPlaceholdersHaveTheTimeOfSending(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := sourceFlags{count: 3, every: time.Second, templates: true}
 		next, err := f.source(&cobra.Command{}, input{}, "{{Unix}}", []string{"{{Unix}}"})
 		testenv.Must(t, err)

@@ -4,19 +4,19 @@ import (
 	"bufio"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
 	"vigil/internal/testenv"
-	"vigil/internal/testenv/virtualtime"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
 
 // Each reply takes much longer on the link than --reply-timeout.
 func TestReqWaitsForAnArrivingReply(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		service, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
 		testenv.Must(t, err)
@@ -40,7 +40,7 @@ func TestReqWaitsForAnArrivingReply(t *testing.T) {
 
 // The replies take longer on the link than drainTimeout.
 func TestReplyWaitsForASlowLink(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial, Heartbeat: heartbeat.Within(time.Minute)})
 		testenv.Must(t, err)

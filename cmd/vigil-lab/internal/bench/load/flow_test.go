@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 
 	"vigil/cmd/vigil-lab/internal/bench/worker"
-	"vigil/internal/testenv/virtualtime"
 )
 
 // The data that a flow publishes must match the deliveries that it expects, for every protocol: each chunk has complete
@@ -86,7 +85,7 @@ func TestDialects(t *testing.T) {
 // If subscribers receive everything, publishers wait for the slowest. If they share the messages, publishers wait for
 // all together.
 func TestWindow(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, shared := range []bool{false, true} {
 			w := newWindow(2, shared, 10)
 			if !w.acquire(10) {
