@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
@@ -103,6 +104,7 @@ func useJWTStreams(t *testing.T, serve func(*testing.T, string) (url string, sto
 	s.ask(s.connect(s.system), "$SYS.REQ.CLAIMS.DELETE "+must(request.Encode(s.operator)))
 	_, err := natsclient.Connect(s.url, s.user(preloaded))
 	s.results = append(s.results, fmt.Sprint("a user of a deleted account is refused: ", err != nil))
+	time.Sleep(time.Until(time.Unix(request.IssuedAt+1, 0))) // nats-server needs a JWT that is newer than the deletion
 	s.push(pushed, limits(jwt.JetStreamLimits{DiskStorage: 1 << 20}))
 	s.ask(s.connect(pushed), "S")
 	return s.results
