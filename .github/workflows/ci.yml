@@ -21,7 +21,7 @@ jobs:
           fetch-depth: 0 # the check of the API needs earlier commits
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.27.x" # go.mod would select 1.27.0
+          go-version: "1.27.x" # go.mod would select 1.27.0, which is too old for packaging/go.mod
           check-latest: true
           cache: false # as root, .ci/run has caches of its own
       - uses: actions/setup-node@v6

@@ -25,6 +25,7 @@ func (r *reader) leafAuthorization(in item, port *broker.LeafPort) {
 		if !nkeys.IsValidPublicUserKey(key) {
 			r.errorf(nkey, "want the public key of a user, which begins with U")
 		}
+		r.checkAlgorithm(nkey, key)
 		port.Users = []broker.User{{Name: key, Proof: login.NKey(key), Account: single.Account}}
 	case single.Name != "":
 		port.Users = []broker.User{r.leafUser(single)}

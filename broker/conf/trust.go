@@ -63,7 +63,14 @@ func (r *reader) trustedKeys(i item) {
 			r.errorf(i, "want the public key of an operator, which begins with O")
 			continue
 		}
+		r.checkAlgorithm(i, key)
 		r.trust.jwts = append(r.trust.jwts, key)
+	}
+}
+
+func (r *reader) checkAlgorithm(i item, key string) {
+	if err := safejwt.CheckAlgorithm(key); err != nil {
+		r.errorf(i, "%v", err)
 	}
 }
 

@@ -3,9 +3,11 @@
 package safejwt
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/nats-io/jwt/v2"
+	"github.com/nats-io/nkeys"
 )
 
 // Decode calls a function such as [jwt.DecodeUserClaims].
@@ -14,7 +16,18 @@ func Decode[C jwt.Claims](decode func(string) (C, error), text string) (claims C
 	if malformed != nil {
 		return claims, malformed
 	}
-	return claims, err
+	if err != nil {
+		return claims, err
+	}
+	return claims, cmp.Or(CheckAlgorithm(claims.Claims().Issuer), CheckAlgorithm(claims.Claims().Subject))
+}
+
+// CheckAlgorithm returns an error for a post-quantum key or its ID. The libraries accept them, but the broker's logins do not.
+func CheckAlgorithm(key string) error {
+	if alg := nkeys.Algorithm(key); alg.IsPostQuantum() {
+		return fmt.Errorf("%v keys are not supported: want an Ed25519 key", alg)
+	}
+	return nil
 }
 
 // Validate returns an error if the claims are invalid, expired or not valid yet.
