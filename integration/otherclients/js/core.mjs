@@ -6,8 +6,7 @@
 // started this to kill the broker and start another at the same address.
 import assert from "node:assert/strict";
 
-const { connect, createInbox, headers, NoRespondersError, RequestError, TimeoutError } =
-  await import("@nats-io/transport-node");
+import { connect, createInbox, headers, NoRespondersError, RequestError, TimeoutError } from "@nats-io/transport-node";
 
 const servers = process.argv[2];
 const patience = 20_000;

@@ -5,8 +5,8 @@
 // The program exits with 0 if its ack is confirmed, and MESSAGES have arrived on "news".
 import { readFileSync, writeSync } from "node:fs";
 
-const { connect } = await import("@nats-io/transport-node");
-const { jetstream, jetstreamManager } = await import("@nats-io/jetstream");
+import { connect } from "@nats-io/transport-node";
+import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 
 const [servers, messages] = process.argv.slice(2);
 const timeout = 120_000;

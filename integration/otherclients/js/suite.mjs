@@ -4,7 +4,7 @@
 // Standard output has the payload of each message as a JSON string, one a line. It
 // ends when standard input does.
 
-const { connect } = await import("@nats-io/transport-node");
+import { connect } from "@nats-io/transport-node";
 
 const [servers, subject, options] = process.argv.slice(2);
 const nc = await connect({ servers, name: "suite", maxReconnectAttempts: -1, waitOnFirstConnect: true, ...JSON.parse(options) });

@@ -6,7 +6,7 @@ import { createInterface } from "node:readline";
 import test from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-const { connect } = await import("@nats-io/transport-node");
+import { connect } from "@nats-io/transport-node";
 
 // startBroker starts a broker and returns its URL, and the function ask, which makes
 // faults and waits.

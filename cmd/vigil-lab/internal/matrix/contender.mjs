@@ -11,7 +11,7 @@
 // If OPTIONS has "behindProxy", ADDRESS is that of vigil proxy. The proxy then reports when the connection is
 // lost and when it works again, because only the proxy knows the cause.
 
-const { connect } = await import("@nats-io/transport-node");
+import { connect } from "@nats-io/transport-node";
 
 // The size of a published message in bytes, as in clientprocess.go.
 const publishSize = 16 << 10;
