@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -143,6 +144,41 @@ func TestContextIsReleased(t *testing.T) {
 			t.Errorf("connect: %v, %v", cl, err)
 		}
 	})
+}
+
+// lateContext never starts the functions of context.AfterFunc, as if their goroutines got no CPU time.
+type lateContext struct{ context.Context }
+
+func (lateContext) Done() <-chan struct{} { return nil }
+
+func TestConnectFailsIfContextHasEnded(t *testing.T) {
+	for _, when := range []string{"before Connect", "before Connect with NoWait", "during the dial"} {
+		t.Run(when, func(t *testing.T) {
+			bubble(t, Config{}, func(r *rig) {
+				why := errors.New("enough")
+				ctx, cancel := context.WithCancelCause(r.t.Context())
+				defer cancel(nil)
+				cfg := Config{Context: lateContext{ctx}, NoWait: when == "before Connect with NoWait"}
+				cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+					if when != "during the dial" {
+						r.t.Error("dialed after the end of the context")
+					}
+					cancel(why)
+					return r.net.DialContext(ctx, network, address)
+				}
+				if when != "during the dial" {
+					cancel(why)
+				}
+				cl, err := Connect(r.t.Context(), address, cfg)
+				if !errors.Is(err, why) || !errors.Is(err, context.Canceled) || !errors.Is(err, connection.ErrClosed) {
+					r.t.Errorf("Connect returns %v", err)
+				}
+				if cl != nil {
+					_ = cl.Close() // nothing was published
+				}
+			})
+		})
+	}
 }
 
 // The end of Config.Context also ends a Connect that keeps trying.
