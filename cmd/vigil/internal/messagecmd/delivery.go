@@ -1,6 +1,7 @@
 package messagecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,10 +37,48 @@ func (d delivery) send(ctx context.Context, m *publisher.Msg) error {
 
 // finish waits for the confirmation of the last message. It returns an error if any message may be lost.
 func (d delivery) finish(ctx context.Context) error {
-	if err := d.flush(ctx); err != nil {
+	ctx, cancel := withTimeout(ctx, d.timeout)
+	defer cancel()
+	err := d.flush(ctx)
+	if isInterrupted(err) && d.hasBatch() {
+		err = d.closeAfterLoss(ctx, err)
+	}
+	if err != nil {
 		return fmt.Errorf("wait for the broker to confirm: %w", err)
 	}
 	return lossOf(d.pub.Stats())
+}
+
+// minBatch is the number of bytes from which Publisher.Close allows a minute without progress.
+const minBatch = 16 << 10
+
+// hasBatch reports whether so much is left that plain nats.go could still be waiting in Publish.
+func (d delivery) hasBatch() bool {
+	status := d.pub.Status()
+	return status.Unconfirmed.Plus(status.Queued).Bytes >= minBatch
+}
+
+// closeAfterLoss waits as long as Publisher.Close does, because a stale connection may still deliver a batch. It returns
+// lost if messages remain unconfirmed.
+func (d delivery) closeAfterLoss(ctx context.Context, lost error) error {
+	d.closeWithin(ctx)
+	if d.countLeft() == 0 {
+		return d.pub.Drain(ctx) // after Close, it only reports refused messages
+	}
+	return cmp.Or(d.explainTimeout(ctx.Err()), lost)
+}
+
+// closeWithin is Publisher.Close, but closes at once when ctx ends. The errors of both calls leave out earlier outages,
+// so use countLeft.
+func (d delivery) closeWithin(ctx context.Context) {
+	defer context.AfterFunc(ctx, func() { _ = d.pub.Drain(ctx) })()
+	_ = d.pub.Close()
+}
+
+// countLeft returns the number of messages that the broker has not confirmed. The publisher must be closed.
+func (d delivery) countLeft() int64 {
+	stats := d.pub.Stats()
+	return stats.Unconfirmed.Plus(stats.Dropped).Plus(d.pub.Status().Queued).Messages
 }
 
 // flush is Publisher.Flush with the timeout. If messages are sent again, it also waits through lost connections.
@@ -48,13 +87,18 @@ func (d delivery) flush(ctx context.Context) error {
 	defer cancel()
 	for {
 		err := d.pub.Flush(ctx)
-		if errors.Is(err, context.DeadlineExceeded) {
-			return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no answer within %v (--timeout)", d.timeout)}
-		}
 		if !d.resends || !isInterrupted(err) {
-			return err
+			return d.explainTimeout(err)
 		}
 	}
+}
+
+// explainTimeout names the flag --timeout if err is the end of that time. It returns other errors unchanged.
+func (d delivery) explainTimeout(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no answer within %v (--timeout)", d.timeout)}
+	}
+	return err
 }
 
 func isInterrupted(err error) bool {
@@ -77,11 +121,15 @@ func lossOf(stats publisher.ConnectionStats) error {
 
 // giveUp closes the publisher, and reports how many of all published messages may be lost.
 func (d delivery) giveUp(published int64) {
-	_ = d.pub.Close() // its error leaves out earlier outages
-	stats := d.pub.Stats()
-	left := stats.Unconfirmed.Plus(stats.Dropped).Plus(d.pub.Status().Queued)
-	if left.Messages > 0 {
-		d.note(time.Now(), fmt.Sprintf("the broker has not confirmed %d of %s", left.Messages, units.Count(published, "message")))
+	limit := publisher.DefaultCloseTimeout // Ctrl-C must not wait for a paused broker
+	if status := d.pub.Status(); status.State == publisher.StateReconnecting && status.Queued.Messages == 0 {
+		limit = 0 // nothing is left to send
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	d.closeWithin(ctx)
+	if left := d.countLeft(); left > 0 {
+		d.note(time.Now(), fmt.Sprintf("the broker has not confirmed %d of %s", left, units.Count(published, "message")))
 	}
 }
 

@@ -345,3 +345,42 @@ func TestLastCountOfPub(t *testing.T) {
 		})
 	}
 }
+
+// The broker hangs after the last message, so the command is already waiting when the connection becomes stale.
+func TestPubWaitsForABatch(t *testing.T) {
+	const never = 2 * time.Hour
+	for name, c := range map[string]struct {
+		messages                int
+		timeout, thaw, ctrlC    time.Duration
+		wantErr                 string
+		wantAtLeast, wantAtMost time.Duration
+	}{
+		"the broker continues": {100, 0, 12 * time.Second, never, "", 12 * time.Second, 20 * time.Second},
+		"it stays silent":      {100, 0, never, never, "the connection was lost", time.Minute, 70 * time.Second},
+		"--timeout":            {100, 10 * time.Second, never, never, "no answer within 10s", 10 * time.Second, 11 * time.Second},
+		"Ctrl-C":               {100, 0, never, 10 * time.Second, "canceled", 10 * time.Second, 11 * time.Second},
+		"a few messages":       {5, 0, never, never, "the connection was lost", 0, 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				pub, input := startPub(t, b, pubFlags{timeout: c.timeout}, publisher.Config{})
+				b.Freeze(t)
+				began := time.Now()
+				defer time.AfterFunc(c.thaw, func() { b.Thaw(t) }).Stop()
+				defer time.AfterFunc(c.ctrlC, pub.interrupt).Stop()
+				for range c.messages {
+					input <- strings.Repeat("x", 200)
+				}
+				close(input)
+				pub.wantEnd(t, c.wantErr)
+				if took := time.Since(began); took < c.wantAtLeast || took > c.wantAtMost {
+					t.Errorf("ended after %v, want %v to %v", took, c.wantAtLeast, c.wantAtMost)
+				}
+				if notes := read(t, pub.notes); strings.Contains(notes, "has not confirmed") != (c.wantErr != "") {
+					t.Errorf("printed %q", notes)
+				}
+			})
+		})
+	}
+}
