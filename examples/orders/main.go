@@ -23,6 +23,7 @@ func main() {
 	url := cmp.Or(flag.Arg(0), os.Getenv("NATS_URL"), "nats://127.0.0.1:4222")
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the program at once
 	app, err := start(ctx, url, *useStream)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "orders:", err)

@@ -4,6 +4,7 @@ package cli_test
 
 import (
 	"errors"
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
+	"vigil/internal/testenv/rawconn"
 )
 
 // sendRequests sends requests and waits until the broker has delivered them. answer waits for the
@@ -110,6 +112,28 @@ func TestReplyAtATerminal(t *testing.T) {
 		t.Errorf("ended %v after the first signal: by its timeout, not by the second signal", took)
 	}
 	c.stderr.awaitText(t, "no reply to a request on work: command: ")
+}
+
+// Close would wait a minute for the large reply.
+func TestSecondSignalEndsReplyAtAHungBroker(t *testing.T) {
+	testenv.NeedPrograms(t, "head")
+	t.Parallel()
+	b := runBroker(t, "-p", "-1")
+	hang := fmt.Sprintf("kill -STOP %d; head -c 900000 /dev/zero; echo answered >&2", b.cmd.Process.Pid)
+	c := start(t, nil, "", "reply", "-s", b.url, "work", "--command", "read n; [ $n = warm ] || { "+hang+"; }")
+	requestUntilAnswered(t, b.url, "work")
+	testenv.Must(t, rawconn.Dial(t, b.url).Send("CONNECT {}\r\nPUB work answers 5\r\nhang\n\r\n"))
+	c.stderr.awaitText(t, "answered")
+	first := time.Now()
+	testenv.Must(t, c.cmd.Process.Signal(syscall.SIGINT))
+	time.Sleep(time.Second) // an earlier signal could count as a copy of the first one
+	testenv.Must(t, c.cmd.Process.Signal(syscall.SIGINT))
+	testenv.Await(t, "the end of the command", c.ended)
+	if took := time.Since(first); took >= time.Minute {
+		t.Errorf("ended after %v: by the limit of Close, not by the second signal", took)
+	}
+	c.wantStatus(t, 130)
+	c.stderr.awaitText(t, "unconfirmed")
 }
 
 // With --count, the broker delivers only as many requests as the command answers. Messages without a
