@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"net"
 	"runtime"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ type Broker struct {
 	faults
 	ca     *x509.Certificate // nil without TLS
 	bubble bool              // the test is a testing/synctest bubble: no sockets, and virtual time
+	stop   func()            // the clean-up; further calls do nothing
 }
 
 // Target is one client or one connection. Its fault methods, such as Crash, affect no others. They
@@ -103,7 +105,7 @@ func start(t testing.TB, cfg Config, begin func(net.Addr) (Backend, error), newS
 	if b.bubble {
 		emptyPools()
 	}
-	t.Cleanup(func() {
+	b.stop = sync.OnceFunc(func() {
 		if b.bubble {
 			defer emptyPools()
 		}
@@ -114,6 +116,7 @@ func start(t testing.TB, cfg Config, begin func(net.Addr) (Backend, error), newS
 			t.Errorf("brokertest: stop: %v", err)
 		}
 	})
+	t.Cleanup(b.stop)
 	return b
 }
 
