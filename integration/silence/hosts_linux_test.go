@@ -44,6 +44,8 @@ var fixedScenes = []scene{
 	{cutBehindNAT, direct, false},
 	{natForgets, direct, false},
 	{newAddress, direct, false},
+	{clusterCut, direct, false},
+	{clusterCutAtBalancer, balancer, false},
 }
 
 const (
@@ -104,7 +106,8 @@ type host struct {
 	hosts
 	*fault.Host
 	server     *fault.Process
-	oldAddress *netlink.Addr // of the clients, until changeAddress
+	oldAddress *netlink.Addr           // of the clients, until changeAddress
+	backend    atomic.Pointer[machine] // of the relay; nil for the own server
 }
 
 // linkRate makes the orders of an ended program need longer than the server's PONG, as on any real link.
@@ -161,14 +164,32 @@ func (h *host) start(settings serverSettings) {
 	listensAt := "0.0.0.0"
 	if h.path == balancer {
 		listensAt = "127.0.0.1"
-		var l net.Listener
-		h.must(h.Inside(func() (err error) { l, err = net.Listen("tcp", h.address()); return err }))
-		relay(h.t, l, h.dialLocally)
+		h.startRelay(h.address())
 	}
 	ctx, cancel := context.WithTimeout(h.t.Context(), testenv.Patience)
 	defer cancel()
 	args := []string{serverCommand, listensAt, string(testenv.MustGet[[]byte](h.t)(json.Marshal(settings)))}
 	h.server = testenv.MustGet[*fault.Process](h.t)(fault.StartProcess(ctx, fault.Command{Args: args, Host: h.Host}))
+}
+
+func (h *host) startRelay(address string) {
+	var l net.Listener
+	h.must(h.Inside(func() (err error) { l, err = net.Listen("tcp", address); return err }))
+	relay(h.t, l, func() (net.Conn, error) {
+		if other := h.backend.Load(); other != nil {
+			return (*other).dialLocally()
+		}
+		return h.dialLocally()
+	})
+}
+
+func (h *host) redirectTo(other machine) {
+	h.backend.Store(&other)
+	if h.fault.hasNAT { // its router reaches only this host, so a relay continues from there
+		const port = 4223
+		h.startRelay(fmt.Sprint(":", port))
+		h.must(h.Router().Redirect(port))
+	}
 }
 
 func (h *host) dialLocally() (nc net.Conn, err error) {

@@ -71,7 +71,7 @@ type machine interface {
 // serverSettings has the differences from nats-server's defaults.
 type serverSettings struct {
 	Pings            time.Duration
-	Cluster          string // only a name: the servers need no route, because one runs at a time
+	Cluster          string // only a name: the stage replaces the route with a peer at each server
 	Certificate, Key []byte // in PEM; nil without TLS
 }
 
@@ -97,8 +97,8 @@ type stage struct {
 	cells      map[string]*cell
 	start, end time.Time // of the fault
 
-	mu   sync.Mutex
-	peer *nats.Conn // the other party, on the machine of the server that runs; guarded by mu
+	mu    sync.Mutex
+	peers []*nats.Conn // the other party, once on the machine of each server; guarded by mu
 }
 
 const (
@@ -135,8 +135,11 @@ func newStage(t *testing.T, s scene, n network, cells ...*cell) *stage {
 		relay(t, l, func() (net.Conn, error) { return n.dial(st.address()) })
 		urls[0] = l.Addr().String()
 	}
-	if s.fault.hasStandby {
+	cluster := s.fault.cluster
+	if cluster != noCluster {
 		st.standby, st.settings.Cluster = n.newMachine(), "c"
+	}
+	if cluster == lateStandby || cluster == ownAddresses {
 		urls = append(urls, st.standby.address())
 	}
 	if s.hasTLS {
@@ -155,6 +158,13 @@ func newStage(t *testing.T, s scene, n network, cells ...*cell) *stage {
 			cfg.handle = c.handle
 		}
 		c.session = c.client.connect(t, cfg)
+	}
+	if cluster == ownAddresses || cluster == oneAddress {
+		st.startStandby()
+		t.Cleanup(st.release) // before the standby stops
+	}
+	if cluster == oneAddress {
+		st.machine.(kernelFaults).redirectTo(st.standby)
 	}
 	return st
 }
@@ -233,15 +243,17 @@ func (st *stage) startServer(m machine) {
 	testenv.Must(st.t, peer.FlushTimeout(testenv.Patience))
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.peer = peer
+	st.peers = append(st.peers, peer)
 }
 
-// publish fails while no server runs. Each client then misses the message.
+// publish sends a message at each server that runs. While none does, each client misses the message.
 func (st *stage) publish(subject, reply string, data []byte) {
 	st.mu.Lock()
-	peer := st.peer
+	peers := st.peers
 	st.mu.Unlock()
-	_ = peer.PublishMsg(&nats.Msg{Subject: subject, Reply: reply, Data: data})
+	for _, peer := range peers {
+		_ = peer.PublishMsg(&nats.Msg{Subject: subject, Reply: reply, Data: data})
+	}
 }
 
 func (st *stage) powerOn() {
@@ -250,6 +262,8 @@ func (st *stage) powerOn() {
 }
 
 func (st *stage) startStandby() { st.startServer(st.standby) }
+func (st *stage) cutStandby()   { st.standby.cut() }
+func (st *stage) healStandby()  { st.standby.heal() }
 
 // These faults exist on one kind of network.
 
@@ -260,4 +274,5 @@ func (st *stage) changeAddress()         { st.machine.(kernelFaults).changeAddre
 type kernelFaults interface {
 	forgetConnections() // by the NAT in front of the machine
 	changeAddress()     // of the clients' machine, as when it joins another network
+	redirectTo(machine) // the balancer or NAT sends new connections to that machine's server
 }

@@ -54,8 +54,8 @@ func (s scene) String() string {
 func scenes(kind networkKind) (all []scene) {
 	for _, f := range faults {
 		paths := []path{direct, balancer, sidecar}
-		if f.isOnlyDirect {
-			paths = paths[:1]
+		if f.onlyPath != "" {
+			paths = []path{f.onlyPath}
 		}
 		if f.only == anyNetwork || f.only == kind {
 			for _, p := range paths {

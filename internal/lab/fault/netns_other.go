@@ -88,6 +88,9 @@ func (*Router) Evict() error { return errPlatform }
 // HideClients returns an *UnsupportedError.
 func (*Router) HideClients() error { return errPlatform }
 
+// Redirect returns an *UnsupportedError.
+func (*Router) Redirect(uint16) error { return errPlatform }
+
 // Reject returns an *UnsupportedError.
 func (*Router) Reject(Direction) error { return errPlatform }
 

@@ -120,6 +120,25 @@ func (r *Router) HideClients() error {
 	})
 }
 
+// Redirect sends new connections to this port of the host, as a NAT does that balances between servers. Existing
+// connections keep their port.
+func (r *Router) Redirect(port uint16) error {
+	return r.do("redirect connections", func() error {
+		c, err := r.filter.conn()
+		if err != nil {
+			return err
+		}
+		in := &nftables.Chain{Name: "in", Table: r.filter.table}
+		c.InsertRule(&nftables.Rule{Table: r.filter.table, Chain: in, Exprs: append(
+			onPort(outerLink, FromHost),
+			&expr.Immediate{Register: unix.NFT_REG_1, Data: innerAddr.AsSlice()},
+			&expr.Immediate{Register: unix.NFT_REG_2, Data: binaryutil.BigEndian.PutUint16(port)},
+			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: unix.NFT_REG_1, RegProtoMin: unix.NFT_REG_2},
+		)})
+		return c.Flush()
+	})
+}
+
 // connectHost creates the link between the router and the namespace of its host, with addresses and
 // routes.
 func (r *Router) connectHost(host netns.NsHandle) error {
