@@ -110,7 +110,11 @@ func (h *host) checkAction(a lines.Action) {
 		h.checkServerAnswers(a.Loss)
 		h.checkExit(a.Loss)
 	case lines.Recheck:
-		isLate := a.Loss.Cause == connection.CauseHostGone && h.now().Sub(a.Loss.At) > 600*ms
+		since := a.Loss.At
+		if h.foundAt.Sub(since) > 500*ms { // no server has answered during the first recheck, so a second one follows the answer
+			since = h.foundAt
+		}
+		isLate := a.Loss.Cause == connection.CauseHostGone && h.now().Sub(since) > 600*ms
 		isDriverLate := h.hasIncident(func(i *incident) bool { return i.is(lateDriver) })
 		h.require(!isLate || isDriverLate, "late", "the recheck delays the change by more than 0.6 s")
 	case lines.ReportResumed:
