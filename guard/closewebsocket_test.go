@@ -1,6 +1,9 @@
 package guard_test
 
 import (
+	"io"
+	"net"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -39,5 +42,36 @@ func TestHealthyWebSocketEndsInOrder(t *testing.T) {
 			}
 			expect(t, orders, 3000)
 		})
+	}
+}
+
+// A load balancer whose server is dead takes the data, and closes its side at the client's FIN.
+func TestWebSocketWithoutAnAnswerWarns(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, server.Options{Websocket: server.WebsocketOpts{
+		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoTLS: true, HandshakeTimeout: patience,
+	}})
+	backend := testenv.MustGet[net.Conn](t)(net.Dial("tcp", strings.TrimPrefix(s.PortsInfo(patience).WebSocket[0], "ws://")))
+	balancer := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	defer balancer.Close()
+	go func() {
+		client, err := balancer.Accept()
+		if err != nil {
+			return
+		}
+		defer client.Close()
+		go io.Copy(client, backend)
+		_, _ = io.Copy(struct{ io.Writer }{backend}, client) // fails when the server is dead
+		_, _ = io.Copy(io.Discard, client)
+	}()
+	nc, r := connectWith(t, "ws://"+balancer.Addr().String(), guard.Config{Heartbeat: never})
+	r.await(connection.EventConnected, 1)
+	testenv.Must(t, nc.FlushTimeout(patience))
+	testenv.Eventually(t, "all PONGs", func() bool { return guard.Status(nc).PongAge == 0 })
+	backend.Close()
+	publish(t, nc, 1, 50)
+	nc.Close()
+	if e := r.await(connection.EventClosed, 1); e.Unconfirmed.Messages != 50 || e.EndedInOrder {
+		t.Errorf("the event does not warn of 50 messages: %v", e)
 	}
 }

@@ -1,7 +1,6 @@
 package liveness
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -88,26 +87,6 @@ func TestMessagesAfterAPingAwaitTheNetwork(t *testing.T) {
 		"no TCP_INFO":        {Closing{Stale: gone, HasUnconfirmed: true}, false},
 	} {
 		if got := tt.state.awaitsNetwork(now); got != tt.want {
-			t.Errorf("%s: %t, want %t", name, got, tt.want)
-		}
-	}
-}
-
-func TestIsOrderlyEnd(t *testing.T) {
-	type tcp = connection.TCPEvidence
-	reset := errors.New("connection reset by peer")
-	for name, tt := range map[string]struct {
-		err  error
-		tcp  tcp
-		want bool
-	}{
-		"a FIN":                         {nil, tcp{Known: true, Acked: 1000, SinceData: time.Second}, true},
-		"a FIN has crossed our data":    {nil, tcp{Known: true, Acked: 900}, false},
-		"a reset for TLS's last alert":  {reset, tcp{Known: true, Acked: 976}, true},
-		"a server that hung was killed": {reset, tcp{Known: true, Acked: 1000, SinceData: time.Second}, false},
-		"a reset without TCP_INFO":      {reset, tcp{}, false},
-	} {
-		if got := isOrderlyEnd(tt.err, tt.tcp, 1000); got != tt.want {
 			t.Errorf("%s: %t, want %t", name, got, tt.want)
 		}
 	}

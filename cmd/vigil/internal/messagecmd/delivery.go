@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/internal/cli"
+	"vigil/internal/client"
 	"vigil/internal/units"
 	"vigil/publisher"
 )
@@ -49,13 +50,10 @@ func (d delivery) finish(ctx context.Context) error {
 	return lossOf(d.pub.Stats())
 }
 
-// minBatch is the number of bytes from which Publisher.Close allows a minute without progress.
-const minBatch = 16 << 10
-
-// hasBatch reports whether so much is left that plain nats.go could still be waiting in Publish.
+// hasBatch reports whether so much is left that Publisher.Close allows a minute without progress.
 func (d delivery) hasBatch() bool {
 	status := d.pub.Status()
-	return status.Unconfirmed.Plus(status.Queued).Bytes >= minBatch
+	return status.Unconfirmed.Plus(status.Queued).Bytes >= client.FullSocket
 }
 
 // closeAfterLoss waits as long as Publisher.Close does, because a stale connection may still deliver a batch. It returns
