@@ -21,6 +21,7 @@ func (p *Publisher) Drain(ctx context.Context) error {
 	}
 	outage := p.client.DescribeOutage(err)
 	p.client.SendLast(ctx) // other goroutines may have published meanwhile
+	p.receivers.report()
 	closeErr := p.client.CloseWithin(ctx)
 	if left, ok := errors.AsType[*UnsentError](closeErr); ok {
 		left.Err, left.Outage = err, outage
@@ -56,6 +57,7 @@ func (p *Publisher) Close() error {
 		p.client.AwaitPaused(context.Background(), began)
 	}
 	stopReport()
+	p.receivers.report()
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
 	return p.client.CloseWithin(ctx)
