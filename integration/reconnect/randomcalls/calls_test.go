@@ -45,9 +45,9 @@ func (p *program) step(r *rand.Rand) {
 	pub := oneOf(r, p.pubs...)
 	switch {
 	case p.mayClose.Load() && r.IntN(100) == 0:
-		p.call(oneOf[func()](r, p.cancel,
-			func() { _ = p.sub.Close() }, func() { _ = p.sub.Drain(ctx) },
-			func() { _ = pub.Close() }, func() { _ = pub.Drain(ctx) }))
+		p.call(oneOf[func()](r, func() { p.isCanceled.Store(true); p.cancel() },
+			func() { p.stores.countError(p.sub.Close()) }, func() { p.stores.countError(p.sub.Drain(ctx)) },
+			func() { p.stores.countError(pub.Close()) }, func() { p.stores.countError(pub.Drain(ctx)) }))
 	case r.IntN(3) == 0:
 		p.callSubscriber(ctx, r)
 	default:
@@ -60,7 +60,7 @@ func (p *program) callSubscriber(ctx context.Context, r *rand.Rand) {
 	p.call(oneOf(r, subscribe, subscribe, subscribe,
 		func() { p.endOne(r, func(s *subscription) { s.Unsubscribe() }) },
 		func() { p.endOne(r, func(s *subscription) { _ = s.Drain(ctx) }) },
-		func() { _ = p.sub.Flush(ctx) },
+		func() { p.stores.countError(p.sub.Flush(ctx)) },
 		func() {
 			p.checkStatus(p.sub.Status())
 			_ = fmt.Sprint(p.sub.Stats(), p.sub.Report())
@@ -79,10 +79,11 @@ func (p *program) callSubscriber(ctx context.Context, r *rand.Rand) {
 func (p *program) callPublisher(ctx context.Context, r *rand.Rand, pub *publisher.Publisher) {
 	m := &publisher.Msg{Subject: oneOf(r, "live.a", "live.b", "kept.a", "kept.b", "unused"), Data: newPayload(r), Header: publisher.Header{"K": {"v"}}}
 	publish := func() { _ = pub.Publish(ctx, m.Subject, m.Data) }
-	p.call(oneOf(r, publish, publish,
+	storeAsync := func() { p.storeAsync(ctx, r, pub, m) }
+	p.call(oneOf(r, publish, publish, storeAsync, storeAsync, storeAsync,
 		func() { _ = pub.PublishMsg(ctx, m) },
 		func() { _ = pub.PublishSync(ctx, m.Subject, m.Data) },
-		func() { _ = pub.Flush(ctx) },
+		func() { p.stores.countError(pub.Flush(ctx)) },
 		func() { _, _ = pub.Store(ctx, "kept.a", m.Data) },
 		func() { _, _ = pub.StoreMsg(ctx, m) },
 		func() { _, _ = pub.EnsureStream(ctx, stream) },

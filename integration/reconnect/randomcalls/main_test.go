@@ -2,7 +2,8 @@
 
 // Package randomcalls calls the API of subscriber and publisher at random: from many goroutines, handlers, loops, OnEvent
 // and the Logger, while the server fails and returns. Run it with the race detector. It looks for calls that hang,
-// subscriptions that stay silent, changed or reordered messages, and goroutines that outlive Close.
+// subscriptions that stay silent, changed or reordered messages, messages of StoreAsync that vanish or are stored twice,
+// and goroutines that outlive Close.
 //
 // A seed fixes the settings and each goroutine's choices, but not the scheduling.
 package randomcalls
@@ -42,6 +43,7 @@ func TestRandomCalls(t *testing.T) {
 			p.mayClose.Store(true)
 			applyFault(t, r, servers)
 			p.close()
+			p.checkStores()
 			t.Logf("%d calls, %d messages", p.calls.Load(), p.messages.Load())
 		})
 	}
