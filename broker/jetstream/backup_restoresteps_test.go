@@ -39,8 +39,8 @@ func TestRestoreDoesNotRebuildIDsAndTTLs(t *testing.T) {
 		t.Errorf("the last steps need %d allocations for %d IDs", allocs, n)
 	}
 	for _, when := range []string{"after the restore", "after a restart"} {
-		if s := r.engine.streams["B"]; s.duplicates.SeqOf("id7") != 7 || s.ttls.Len() != n || s.lastMsgID != fmt.Sprint("id", n) {
-			t.Errorf("%s: id7 has the message %d, there are %d TTLs, and the last ID is %q", when, s.duplicates.SeqOf("id7"), s.ttls.Len(), s.lastMsgID)
+		if s := r.engine.streams["B"]; s.duplicates.SeqOf([]byte("id7")) != 7 || s.ttls.Len() != n || string(s.lastMsgID) != fmt.Sprint("id", n) {
+			t.Errorf("%s: id7 has the message %d, there are %d TTLs, and the last ID is %q", when, s.duplicates.SeqOf([]byte("id7")), s.ttls.Len(), s.lastMsgID)
 		}
 		crash()
 	}

@@ -38,7 +38,7 @@ func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *dis
 	}
 	disk := openSmallStore(t, files, meter)
 	shared := &sharedState{memory: memory, disk: disk, undecodable: func(name string, err error) { t.Log(name, err) },
-		allUsage: brokerUsage{limit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}, maxPayload: func() int { return 1 << 20 }}
+		allUsage: brokerUsage{limit: byteUsage{disk: math.MaxInt64, memory: math.MaxInt64, index: math.MaxInt64}}, maxPayload: func() int { return 1 << 20 }}
 	d := &diskEngine{engine: shared.newEngine(Account{Name: "A"}, "", findClient, now), t: t, files: files, sent: make(map[string][]string)}
 	d.randomName = func() string { return "random" }
 	d.restore(disk)

@@ -29,7 +29,7 @@ func newTestEngine(t testing.TB) *testEngine {
 		t.Fatal(err)
 	}
 	r := &testEngine{t: t, unsubscribed: map[string]bool{auditSubject: true}}
-	shared := &sharedState{memory: memory, allUsage: brokerUsage{limit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}}
+	shared := &sharedState{memory: memory, allUsage: brokerUsage{limit: byteUsage{disk: math.MaxInt64, memory: math.MaxInt64, index: math.MaxInt64}}}
 	r.engine = shared.newEngine(Account{Name: "A"}, "", func(s []byte, _ bool) uint64 {
 		if r.unsubscribed[string(s)] {
 			return 0

@@ -20,6 +20,8 @@ type byteUsage struct {
 	disk, memory int64
 	// index is the memory for other data of all streams: their subjects, message IDs, TTLs and batches.
 	index int64
+	// ids is the part of index for message IDs.
+	ids int64
 }
 
 // add adds other if sign is 1, and subtracts it if sign is -1.
@@ -27,6 +29,7 @@ func (u *byteUsage) add(other byteUsage, sign int64) {
 	u.disk += sign * other.disk
 	u.memory += sign * other.memory
 	u.index += sign * other.index
+	u.ids += sign * other.ids
 }
 
 // forStorage returns the space for messages with a storage type.
@@ -119,12 +122,28 @@ func (u *accountUsage) correct() {
 	}
 }
 
+// isFullOfIDs reports whether the index has reached the memory budget, and at least half of it is message IDs.
+func (all *brokerUsage) isFullOfIDs() bool {
+	return all.used.index >= all.limit.index && all.used.ids > 0 && all.used.ids >= all.used.index/2
+}
+
+// fullOfIDs is the text for isFullOfIDs. A purge would not help, because an ID outlasts its message.
+const fullOfIDs = "message IDs fill the memory budget: streams refuse new subjects and message IDs until older IDs expire. " +
+	"Restart the broker with a higher --memory_budget, or shorten the duplicate window (duplicate_window) of the busiest streams"
+
 // warnOfLimit logs that a stream refuses messages because of a limit, at most once every 10 s.
-func (u *accountUsage) warnOfLimit(stream string, err error) {
-	if all := u.all; all.lastWarned == 0 || u.clock.Now-all.lastWarned >= int64(10*time.Second) {
-		all.lastWarned = u.clock.Now
-		u.warn("a limit for streams is reached: new messages are refused. Raise the limit, or purge or delete streams other than work queues", "error", err, "stream", stream, "account", u.accountName)
+func (s *stream) warnOfLimit(err *api.Error) {
+	u, all, storage := s.usage.account, s.usage.account.all, s.config.Storage
+	if all.lastWarned != 0 && u.clock.Now-all.lastWarned < int64(10*time.Second) {
+		return
 	}
+	all.lastWarned = u.clock.Now
+	text := "a limit for streams is reached: new messages are refused. Raise the limit, or purge or delete streams other than work queues"
+	hasSpace := err != api.ErrAccountLimit && all.used.forStorage(storage) < all.limit.forStorage(storage)
+	if hasSpace && all.isFullOfIDs() {
+		text = fullOfIDs
+	}
+	u.warn(text, "error", err, "stream", s.config.Name, "account", u.accountName)
 }
 
 // checkReservation returns an error if the max_bytes of all streams, including the stream c, exceed a limit. So max_bytes
@@ -208,7 +227,7 @@ func (s *stream) measureChanged() {
 // measure measures the space of the stream again, and corrects the totals of its account and of all accounts.
 func (s *stream) measure() {
 	now, before := s.currentUsage(), &s.usage.measured
-	s.usage.account.add(byteUsage{now.disk - before.disk, now.memory - before.memory, now.index - before.index}, 1)
+	s.usage.account.add(byteUsage{now.disk - before.disk, now.memory - before.memory, now.index - before.index, now.ids - before.ids}, 1)
 	*before = now
 }
 
@@ -218,15 +237,15 @@ func (s *stream) forgetExpiredIDs() {
 }
 
 // checkUsage returns an error if there is no space for a message, because of a limit or because the disk is full. id is
-// the message ID, or "".
-func (s *stream) checkUsage(msg *newMessage, id string) *api.Error {
+// the message ID, or empty.
+func (s *stream) checkUsage(msg *newMessage, id []byte) *api.Error {
 	u := s.usage.account
 	s.forgetExpiredIDs()
 	if s.usageExceeded(msg, id) != nil {
 		s.measure()
 		u.correct()
 		if err := s.usageExceeded(msg, id); err != nil {
-			u.warnOfLimit(s.config.Name, err)
+			s.warnOfLimit(err)
 			return err
 		}
 	}
@@ -242,7 +261,7 @@ func (s *stream) checkUsage(msg *newMessage, id string) *api.Error {
 
 // usageExceeded returns an error if a message would exceed a limit for all streams or for the account. As in nats-server,
 // the last message may end above the limit for all streams.
-func (s *stream) usageExceeded(msg *newMessage, id string) *api.Error {
+func (s *stream) usageExceeded(msg *newMessage, id []byte) *api.Error {
 	u, all, storage := s.usage.account, s.usage.account.all, s.config.Storage
 	accountLimit := u.account.usageLimit()
 	var earlier int64 // the messages of the same batch, which are not in the totals while they are checked
@@ -252,7 +271,7 @@ func (s *stream) usageExceeded(msg *newMessage, id string) *api.Error {
 	switch {
 	case all.used.forStorage(storage)+earlier >= all.limit.forStorage(storage),
 		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
-		all.used.index >= all.limit.index && (id != "" || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
+		all.used.index >= all.limit.index && (len(id) > 0 || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
 		return api.ErrNoResources
 	case accountLimit.forStorage(storage) < math.MaxInt64 && u.used.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
 		return api.ErrAccountLimit
@@ -263,7 +282,8 @@ func (s *stream) usageExceeded(msg *newMessage, id string) *api.Error {
 // currentUsage returns the space that the stream uses.
 func (s *stream) currentUsage() byteUsage {
 	u := s.inStorage(int64(s.stored.Bytes()) + int64(s.batches.memory()))
-	u.index = int64(s.indexMemory())
+	u.ids = int64(s.duplicates.Memory())
+	u.index = u.ids + int64(s.stored.IndexMemory()+s.ttls.Memory()+s.schedules.Memory()+s.batches.memory())
 	return u
 }
 
@@ -273,11 +293,6 @@ func (s *stream) inStorage(bytes int64) byteUsage {
 		return byteUsage{memory: bytes}
 	}
 	return byteUsage{disk: bytes}
-}
-
-// indexMemory returns the approximate memory that the stream needs apart from its messages, in bytes.
-func (s *stream) indexMemory() int {
-	return s.stored.IndexMemory() + s.duplicates.Memory() + s.ttls.Memory() + s.schedules.Memory() + s.batches.memory()
 }
 
 // hasExpiringIndex reports whether the stream's index can shrink although no message is removed.

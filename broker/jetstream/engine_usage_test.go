@@ -93,7 +93,7 @@ func TestRefusalForgetsIDsInSteps(t *testing.T) {
 		r.put(fmt.Sprint("T", i), fmt.Sprintf(`"subjects":["t%d"]`, i))
 		d := e.streams[fmt.Sprint("T", i)].duplicates
 		for id := range ids {
-			d.Add(fmt.Sprint(id), uint64(id+1), e.clock.Now, e.clock.Now, true)
+			d.Add(fmt.Append(nil, id), uint64(id+1), e.clock.Now, e.clock.Now, true)
 		}
 	}
 	e.allUsage.limit.index = 1
@@ -101,7 +101,7 @@ func TestRefusalForgetsIDsInSteps(t *testing.T) {
 	e.clock.Now += int64(time.Hour)
 	for i, wantRefused := range []bool{true, false} {
 		e.clock.Now++
-		if err := e.streams["S"].checkUsage(&newMessage{subject: []byte("s.a")}, ""); (err != nil) != wantRefused {
+		if err := e.streams["S"].checkUsage(&newMessage{subject: []byte("s.a")}, nil); (err != nil) != wantRefused {
 			t.Errorf("message %d: %v, and the index has %d bytes", i, err, e.allUsage.used.index)
 		}
 	}

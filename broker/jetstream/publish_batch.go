@@ -188,7 +188,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 
 // addFromBatch stores a message of a committed batch. stored is its time on the wall clock.
 func (s *stream) addFromBatch(m *newMessage, stored int64) (seq uint64) {
-	return s.add(m, string(headers(m.header).get(headerMsgID)), stored)
+	return s.add(m, headers(m.header).get(headerMsgID), stored)
 }
 
 // batchTask returns a task that calls addFromBatch, and stores the result in seq.

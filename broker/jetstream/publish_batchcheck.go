@@ -39,7 +39,7 @@ func (s *stream) lastBefore(msg *newMessage, subject []byte) (store.Message, boo
 // lost, so its messages free their space at once. Its commit gets the same error, because publishers often wait only
 // for that answer.
 func (s *stream) checkSpaceToStage(id string, msg *newMessage) *api.Error {
-	b, err := s.batches.atomic[id], s.checkUsage(msg, "")
+	b, err := s.batches.atomic[id], s.checkUsage(msg, nil)
 	if b == nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (s *stream) checkBatch(messages []*newMessage) *api.Error {
 			return err
 		}
 		id, first, err := s.checkMessage(msg)
-		if first > 0 || id != "" && b.ids[id] {
+		if first > 0 || len(id) > 0 && b.ids[string(id)] {
 			return api.Errorf(400, 10201, "atomic publish batch contains duplicate message id")
 		}
 		if err != nil {
@@ -95,7 +95,7 @@ func (s *stream) checkBatch(messages []*newMessage) *api.Error {
 		case rollup == rollupSubject && earlier > 0, rollup == rollupAll && b.messages > 0:
 			return api.Errorf(500, 10111, "batch rollup %s invalid", rollup)
 		}
-		b.ids[id], b.subjects[string(msg.subject)] = true, checkedSubject{msg, earlier + 1}
+		b.ids[string(id)], b.subjects[string(msg.subject)] = true, checkedSubject{msg, earlier + 1}
 		b.messages, b.bytes = b.messages+1, b.bytes+uint64(s.sizeOf(msg))
 		if err := s.checkBatchLimits(b, msg); err != nil {
 			return err

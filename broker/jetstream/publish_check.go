@@ -30,18 +30,20 @@ var (
 )
 
 // checkMessage returns an error if a message cannot be stored. The checks have the order of those in
-// nats-server. It completes schedules and counters. id is the message ID, or "". If the stream has
+// nats-server. It completes schedules and counters. id is the message ID, or empty. If the stream has
 // that ID already, first is the sequence of its message.
-func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *api.Error) {
+func (s *stream) checkMessage(msg *newMessage) (id []byte, first uint64, err *api.Error) {
 	if err := s.checkAccepts(msg); err != nil {
-		return "", 0, err
+		return nil, 0, err
 	}
-	reserved := headers(msg.header).hasReserved()
-	if reserved {
-		id, first, err = s.checkHeaders(msg)
-		if err != nil || first > 0 {
-			return id, first, err
-		}
+	id, reserved := msg.scanHeaders()
+	if reserved || s.config.AllowMsgCounter && id != nil {
+		first, err = s.checkHeaders(msg, id)
+	} else {
+		first = s.seqOfID(id)
+	}
+	if err != nil || first > 0 {
+		return id, first, err
 	}
 	if s.config.AllowMsgCounter {
 		err = s.count(msg)
@@ -96,9 +98,18 @@ func (s *stream) checkSize(msg *newMessage) *api.Error {
 	return nil
 }
 
-// checkHeaders checks the headers that can prevent a message from being stored. It has the results of
-// checkMessage.
-func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *api.Error) {
+// seqOfID returns the sequence of the message with an ID within the duplicate window, or 0. id can be empty.
+func (s *stream) seqOfID(id []byte) uint64 {
+	if len(id) == 0 {
+		return 0
+	}
+	s.forgetExpiredIDs()
+	return s.duplicates.SeqOf(id)
+}
+
+// checkHeaders checks the headers that can prevent a message from being stored. id and the results are
+// those of checkMessage.
+func (s *stream) checkHeaders(msg *newMessage, id []byte) (first uint64, err *api.Error) {
 	h := headers(msg.header)
 	ttl, validTTL := parseTTL(h.get(headerTTL))
 	hasTTL := ttl != 0 || !validTTL && msg.batch != nil // only in a batch, an invalid TTL counts as one
@@ -119,15 +130,11 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		err = s.checkOwnHeaders(msg)
 	}
 	if err != nil {
-		return "", 0, err
+		return 0, err
 	}
-	id = string(h.get(headerMsgID))
-	if id != "" {
-		s.forgetExpiredIDs()
-		first = s.duplicates.SeqOf(id)
-		if first > 0 {
-			return id, first, nil
-		}
+	first = s.seqOfID(id)
+	if first > 0 {
+		return first, nil
 	}
 	switch rollup := h.get(headerRollup); {
 	case expects && h.has(expectedLastMsgID) && string(h.get(expectedLastMsgID)) != s.findLastMsgID():
@@ -139,7 +146,7 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 	case !validTTL && (!s.config.AllowMsgCounter || h.has(headerIncrement)): // count reports a missing increment
 		err = api.Errorf(400, 10165, "invalid per-message TTL")
 	}
-	return id, 0, err
+	return 0, err
 }
 
 // checkOwnHeaders checks the headers that are only checked in the first stream that stores a message.
@@ -230,8 +237,8 @@ func (s *stream) checkLimits(msg *newMessage) *api.Error {
 // findLastMsgID returns the ID of the last message, or "". After a restart, only the message has an ID that is older than
 // the duplicate window.
 func (s *stream) findLastMsgID() string {
-	if s.lastMsgID != "" {
-		return s.lastMsgID
+	if len(s.lastMsgID) > 0 {
+		return string(s.lastMsgID)
 	}
 	m, _ := s.stored.Get(s.stored.State().Last)
 	return string(headers(m.Header).get(headerMsgID))

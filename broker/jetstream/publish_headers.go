@@ -16,6 +16,35 @@ type headers []byte
 // hasReserved reports whether there may be a header that streams interpret.
 func (h headers) hasReserved() bool { return len(h) > 0 && bytes.Contains(h, []byte("\nNats-")) }
 
+// scan returns the message ID, and whether there may be another header that streams interpret. It reads h only once.
+func (h headers) scan() (id []byte, hasOthers bool) {
+	const idStart = headerMsgID + ":"
+	for rest := []byte(h); len(rest) > len("\r\n"); {
+		end := bytes.IndexByte(rest, '\n')
+		if end < 0 {
+			break
+		}
+		rest = rest[end+1:]
+		if !bytes.HasPrefix(rest, []byte("Nats-")) {
+			continue
+		}
+		if id != nil || !bytes.HasPrefix(rest, []byte(idStart)) {
+			return h.get(headerMsgID), true
+		}
+		id = headerValue(rest[len(idStart):])
+	}
+	return id, false
+}
+
+// headerValue returns the value from the text after a header's colon.
+func headerValue(text []byte) []byte {
+	value, _, _ := bytes.Cut(text, []byte("\r\n"))
+	for len(value) > 0 && (value[0] == ' ' || value[0] == '\t') {
+		value = value[1:]
+	}
+	return value
+}
+
 // get returns the first value of a header, as a part of h. It returns nil if the header is missing.
 func (h headers) get(name string) []byte {
 	for from := 0; ; {
@@ -26,11 +55,7 @@ func (h headers) get(name string) []byte {
 		start := from + i
 		from = start + len(name)
 		if start > 0 && h[start-1] == '\n' && from < len(h) && h[from] == ':' {
-			value, _, _ := bytes.Cut(h[from+1:], []byte("\r\n"))
-			for len(value) > 0 && (value[0] == ' ' || value[0] == '\t') {
-				value = value[1:]
-			}
-			return value
+			return headerValue(h[from+1:])
 		}
 	}
 }

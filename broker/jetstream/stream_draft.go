@@ -122,10 +122,9 @@ func (d *draft) AddWork(work int) (endStep bool) {
 // Message stores a message with its sequence and time. max_msg_size does not apply: the message may be older than that limit.
 func (d *draft) Message(m *archive.Message) error {
 	s := d.stream
-	id, received := "", min(m.Time-s.clock.Offset, s.clock.Now)
+	id, received := []byte(nil), min(m.Time-s.clock.Offset, s.clock.Now)
 	if s.clock.Now-received < int64(s.config.Duplicates) {
-		value, _ := wire.FindHeader(m.Header, headerMsgID)
-		id = string(value)
+		id, _ = wire.FindHeader(m.Header, headerMsgID)
 	}
 	msg := newMessage{subject: m.Subject, header: withoutStatus(m.Header), payload: m.Payload}
 	if s.checkUsage(&msg, id) != nil {
@@ -134,8 +133,8 @@ func (d *draft) Message(m *archive.Message) error {
 	s.stored.Skip(m.Seq - 1)
 	s.stored.Append(m.Time, msg.subject, msg.header, msg.payload)
 	s.restored(&store.Message{Seq: m.Seq, Time: m.Time, Header: msg.header})
-	s.lastMsgID = id
-	if id != "" {
+	s.lastMsgID = append(s.lastMsgID[:0], id...)
+	if len(id) > 0 {
 		s.duplicates.Add(id, m.Seq, received, m.Time, s.config.Storage == api.StorageMemory)
 	}
 	s.measure()
@@ -168,7 +167,7 @@ func (d *draft) endMessages(summary archive.Summary) {
 	s.created = cmp.Or(clock.UnixTime(clock.Nanoseconds(summary.Created)), s.created) // the conversion gives a time that can be encoded
 	if last := max(summary.LastSeq, max(s.config.FirstSeq, 1)-1); last >= s.stored.NextSeq() {
 		s.stored.Skip(last)
-		s.lastMsgID = ""
+		s.lastMsgID = nil
 	}
 	d.phase, d.trim = draftTrimming, s.stored.Trimmer(s.config.StoreLimits())
 }
@@ -253,7 +252,7 @@ func (d *draft) publish() *stream {
 	d.memory.release()
 	s.saveConfig(s.config.StoreLimits())
 	e.serveStream(s)
-	s.lastMsgID = s.findLastMsgID() // before the message can be removed
+	s.lastMsgID = []byte(s.findLastMsgID()) // before the message can be removed
 	for _, c := range d.consumers {
 		c.MarkActive()
 		c.wake()

@@ -15,7 +15,7 @@ import (
 func TestQuietStreamFreesExpiredIDs(t *testing.T) {
 	r := newTestEngine(t)
 	s := r.engine.streams["S"]
-	add := func(id string) uint64 { return s.add(&newMessage{subject: []byte("s.a")}, id, s.clock.Wall()) }
+	add := func(id string) uint64 { return s.add(&newMessage{subject: []byte("s.a")}, []byte(id), s.clock.Wall()) }
 	for i := range 5000 {
 		add(fmt.Sprint(i))
 	}
@@ -23,7 +23,7 @@ func TestQuietStreamFreesExpiredIDs(t *testing.T) {
 	r.advance(time.Minute)
 	late := add("late")
 	r.advance(s.config.Duplicates - time.Second)
-	if memory, seq := s.duplicates.Memory(), s.duplicates.SeqOf("late"); memory > 200 || seq != late {
+	if memory, seq := s.duplicates.Memory(), s.duplicates.SeqOf([]byte("late")); memory > 200 || seq != late {
 		t.Errorf("one ID needs %d bytes, and has the message %d, want %d", memory, seq, late)
 	}
 	r.advance(time.Minute)
@@ -99,5 +99,37 @@ func TestQuietStreamRemovesExpiredIDsFromDisk(t *testing.T) {
 	testenv.Must(t, err)
 	if state.Size() > idSize {
 		t.Errorf("the state has %d bytes", state.Size())
+	}
+}
+
+// A purge frees no IDs, so it must not be the advice.
+func TestLogNamesIDsThatFillTheBudget(t *testing.T) {
+	r := newTestEngine(t)
+	r.engine.allUsage.limit.index = 10_000
+	var logged string
+	r.engine.warn = func(text string, _ ...any) { logged = text }
+	for i := range 1000 {
+		_, _, _ = r.engine.streams["S"].storeMessage(&newMessage{subject: []byte("s.a"), header: headers(nil).with(headerMsgID, fmt.Sprint(i))})
+	}
+	if !strings.Contains(logged, "--memory_budget") || !strings.Contains(logged, "duplicate window") || strings.Contains(logged, "purge") {
+		t.Errorf("the log has %q", logged)
+	}
+}
+
+func TestScanAgreesWithGet(t *testing.T) {
+	for lines, wantOthers := range map[string]bool{
+		"":                                      false,
+		"Nats-Msg-Id: a\r\n":                    false,
+		"A: Nats-TTL\r\nNats-Msg-Id:\t a\r\n":   false,
+		"Nats-Msg-Id:\r\n":                      false,
+		"nats-msg-id: a\r\n":                    false,
+		"Nats-Msg-Id:\r\nNats-Msg-Id: b\r\n":    true,
+		"Nats-Msg-Id: a\nNats-TTL: 1\r\n":       true,
+		"Nats-Msg-Id-2: a\r\nNats-Msg-Id:b\r\n": true,
+	} {
+		h := headers("NATS/1.0\r\n" + lines + "\r\n")
+		if id, hasOthers := h.scan(); string(id) != string(h.get(headerMsgID)) || hasOthers != wantOthers {
+			t.Errorf("%q has the ID %q; other headers: %v", lines, id, hasOthers)
+		}
 	}
 }

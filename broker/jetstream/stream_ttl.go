@@ -164,7 +164,7 @@ func (s *stream) removeExpired(m *store.Message) {
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\n%s: MaxAge\r\n%s: %v\r\n%s: %s\r\n\r\n", headerMarkerReason, headerTTL, ttl, headerRollup, rollupSubject)
 	// The limits are not checked: the marker takes the place of the message.
-	s.add(&newMessage{subject: subject, header: header, copied: true}, "", s.clock.Wall())
+	s.add(&newMessage{subject: subject, header: header, copied: true}, nil, s.clock.Wall())
 }
 
 // expireIDs frees some expired message IDs, which a stream without new messages would keep. It returns the time of its
