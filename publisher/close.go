@@ -9,8 +9,8 @@ import (
 
 // Drain waits until the broker has processed everything published, and then closes the Publisher. If ctx ends first,
 // Drain closes the Publisher at once and returns an *UnsentError with the number of messages left. It counts them as
-// Close does. It also waits for the results of StoreAsync, and can return a *[StoreError]. For a Publisher
-// from [From], it is the same as the subscriber's Drain.
+// Close does. It also waits for the results of StoreAsync, and its error can wrap a *[StoreError]. For a
+// Publisher from [From], it is the same as the subscriber's Drain.
 func (p *Publisher) Drain(ctx context.Context) error {
 	if p.subscriber != nil {
 		return p.subscriber.Drain(ctx)
@@ -26,7 +26,7 @@ func (p *Publisher) Drain(ctx context.Context) error {
 	if left, ok := errors.AsType[*UnsentError](closeErr); ok {
 		left.Err, left.Outage = err, outage
 	}
-	return cmp.Or(closeErr, err)
+	return p.client.AddFailures(cmp.Or(closeErr, err))
 }
 
 // Close waits until the broker has processed everything published, and then closes the Publisher. By default, it waits
@@ -34,8 +34,10 @@ func (p *Publisher) Drain(ctx context.Context) error {
 // progress, as nats.go's Publish does. After 2 s, it emits EventCloseDelayed. To limit the wait, call Drain, or set
 // Config.CloseTimeout.
 //
-// Close waits only while a connection is open. For a Publisher from [From], it is the same as the
-// subscriber's Close. It also waits for the results of StoreAsync, and can return a *[StoreError].
+// Close waits for the results of StoreAsync by the same rule, and its error can wrap a *[StoreError]. Each result is
+// progress, so Close follows a slow worker's full queue without a bound.
+//
+// Close waits only while a connection is open. For a Publisher from [From], it is the same as the subscriber's Close.
 //
 // Close returns an *UnsentError if messages are left. That includes messages that were lost or dropped during the call, or
 // in the outage in which it was made. The events and Stats have those of earlier outages. A second Close returns nil.
@@ -46,9 +48,6 @@ func (p *Publisher) Close() error {
 	began := time.Now()
 	p.client.BeginEnd()
 	stopReport := p.client.ReportSlowClose(p.cfg.CloseTimeout)
-	if p.cfg.CloseTimeout == 0 {
-		p.stores.awaitProgress()
-	}
 	if p.cfg.CloseTimeout >= 0 {
 		p.sendLast(cmp.Or(p.cfg.CloseTimeout, DefaultCloseTimeout))
 	}
@@ -60,7 +59,7 @@ func (p *Publisher) Close() error {
 	p.receivers.report()
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
-	return p.client.CloseWithin(ctx)
+	return p.client.AddFailures(p.client.CloseWithin(ctx))
 }
 
 // sendLast waits for the results of the published messages. It needs no error: close counts the messages that are left.

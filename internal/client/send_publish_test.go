@@ -103,7 +103,7 @@ func TestOrderWithAFullSocketAndALoss(t *testing.T) {
 			data := bytes.Repeat([]byte(" "), size)
 			for i := 0; i < each; {
 				copy(data, fmt.Sprintf("%d %5d", k, i))
-				_, room, err := l.Offer("s", "", nil, data, nil)
+				room, err := l.Offer("s", "", nil, data, nil)
 				switch {
 				case err != nil:
 					t.Error(err)

@@ -13,7 +13,7 @@ import (
 // consumer must have made a delivery. The caller must repeat a request that gets no answer.
 func (c *Client) RequestState(consumer string, generation uint64) {
 	subject := c.apiSubject(jsapi.ConsumerInfoOf(c.host.StreamName(), consumer))
-	_, _, _ = c.conn.Offer(subject, c.stateReply(generation, time.Now()), nil, nil, nil)
+	_, _ = c.conn.Offer(subject, c.stateReply(generation, time.Now()), nil, nil, nil)
 }
 
 // ParseState returns the state in an answer to RequestState, and the time of that request. It

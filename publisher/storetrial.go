@@ -1,0 +1,153 @@
+package publisher
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client"
+	"vigil/internal/fifo"
+)
+
+// trial is a message of StoreAsync in the loop of Store. The later messages to its subject wait for it.
+type trial struct {
+	answers   *replyQueue // nil while it is parked
+	began     time.Time
+	cancel    context.CancelFunc
+	hasOthers bool // later messages wait for it
+}
+
+// lane has the trials that share maxRunning. A full stream can occupy its lane without end.
+type lane struct {
+	stream  string          // has refused the first attempts; empty without a refusal
+	running int             // goroutines
+	parked  []*PendingStore // trials without a goroutine, in order; some may have got their result meanwhile
+}
+
+// maxRunning limits the trials of a lane. If subjects have an ID, each message has its own, and each can query the API.
+const maxRunning = 32
+
+func (s *PendingStore) hasLeftTrial() bool { return s.state != inTrial }
+
+// retryOverdue is called when a check has ended. The ack of an older message is progress: the later ones may wait on a slow link
+// between the servers, where copies would only add to the delay. The caller holds mu.
+func (q *storeQueue) retryOverdue(cause error) {
+	for s := range q.list.all() {
+		isOverdue := cause == client.ErrOverdue && s.round < q.round && s.number < q.oldestAcked
+		if s.state == sent && (isOverdue || q.trials[s.subject] != nil) {
+			q.retry(s, answer{err: client.ErrOverdue}, "")
+		}
+	}
+}
+
+// retry starts a trial for a message in the state sent, or lets it wait. first is the outcome of its attempt, and stream
+// the source of that answer. The caller holds mu.
+func (q *storeQueue) retry(s *PendingStore, first answer, stream string) {
+	if t := q.trials[s.subject]; t != nil {
+		s.discard(first)
+		q.setState(s, waiting)
+		t.hasOthers = true
+		return
+	}
+	t := &trial{began: time.Now(), cancel: func() {}}
+	q.trials[s.subject] = t
+	q.setState(s, inTrial)
+	l := q.lanes[stream]
+	if l == nil {
+		l = &lane{stream: stream}
+		q.lanes[stream] = l
+	}
+	if l.running < maxRunning {
+		t.answers = newReplyQueue()
+		t.answers.add(first)
+		q.startTrial(l, s, t.began)
+		return
+	}
+	s.discard(first)
+	if len(l.parked) >= 2*maxInFlight { // at least half of them have their result
+		l.parked = slices.DeleteFunc(l.parked, (*PendingStore).hasLeftTrial)
+	}
+	l.parked = append(l.parked, s)
+}
+
+// discard counts an outcome that no trial gets. A copy with an answer cannot be the cause of a later conflict.
+func (s *PendingStore) discard(a answer) {
+	if a.err != client.ErrOverdue {
+		s.receipt.CountAnswer()
+	}
+}
+
+// startTrial runs the loop of Store in a goroutine. The caller holds mu.
+func (q *storeQueue) startTrial(l *lane, s *PendingStore, began time.Time) {
+	ctx, cancel := context.WithCancel(context.Background())
+	t, content := q.trials[s.subject], bytes.Clone(*s.content) // the trial may outlast the result
+	call := q.p.newStoreCall(ctx, &Msg{Subject: s.subject, Data: content[s.headerSize:]}, content[:s.headerSize])
+	call.reply, call.answers, call.receipt, call.began = string(q.appendReply(nil, s)), t.answers, s.receipt, began
+	call.isAsync, call.isOverdue = true, true
+	t.cancel = cancel
+	l.running++
+	go func() { // Ends with its result, or in rewind. Nothing waits for it.
+		stored, err := call.store(ctx)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		l.running--
+		if q.isSealed || errors.Is(err, connection.ErrClosed) {
+			return
+		}
+		if q.trials[s.subject] == t {
+			q.endTrial(s, t, stored, err)
+		}
+		q.startParked(l, err)
+	}()
+}
+
+// startParked fills a lane again after a trial has ended with lastErr. The caller holds mu.
+func (q *storeQueue) startParked(l *lane, lastErr error) {
+	for l.running < maxRunning && len(l.parked) > 0 {
+		s := l.parked[0]
+		l.parked = fifo.Drop(l.parked, 1)
+		if s.hasLeftTrial() {
+			continue
+		}
+		t, began := q.trials[s.subject], time.Now()
+		if errors.Is(lastErr, ErrNoStream) { // its wait for that error has passed, too
+			began = t.began
+		}
+		t.answers = newReplyQueue()
+		q.startTrial(l, s, began)
+	}
+	if l.running == 0 {
+		delete(q.lanes, l.stream)
+	}
+}
+
+// endTrial passes the result of a trial to its message, and releases those that wait. The caller holds mu.
+func (q *storeQueue) endTrial(s *PendingStore, t *trial, stored Stored, err error) {
+	if err == nil {
+		q.finish(s, stored, nil)
+	} else {
+		q.fail(s, err)
+	}
+	if !t.hasOthers || !errors.Is(err, ErrNoStream) {
+		return
+	}
+	for other := range q.list.all() { // each would need as long for the same error
+		if other.subject == s.subject && other.state == waiting {
+			q.fail(other, err)
+		}
+	}
+}
+
+// removeTrial is called when s has its result. The messages that have waited for it are sent next. The caller holds mu.
+func (q *storeQueue) removeTrial(s *PendingStore) {
+	t := q.trials[s.subject]
+	t.cancel()
+	delete(q.trials, s.subject)
+	if t.hasOthers {
+		q.cursor, q.window = q.list.first, minWindow
+	}
+	signal(q.wake)
+}
