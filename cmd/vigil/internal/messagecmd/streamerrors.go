@@ -14,6 +14,8 @@ import (
 var errNoJetStream = errors.New("the server has no JetStream for this account, or cannot reach it; " +
 	"enable it, for example with: vigil broker --jetstream --store_dir DIR")
 
+var errNoAck = errors.New("no stream has answered some messages; check that a stream holds each subject, or add one with 'vigil stream add'")
+
 // noStreamError returns the error for a subject that no stream holds.
 func noStreamError(subj string) error {
 	return fmt.Errorf("no stream holds the subject %s; add one: vigil stream add NAME --subjects %[1]q; for jobs, add --retention work", subj)
