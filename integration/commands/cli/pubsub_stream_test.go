@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker/brokertest"
@@ -193,6 +194,25 @@ func TestPubEndsWithItsStream(t *testing.T) {
 	})
 }
 
+// A responder plays a stream at a hub that hangs. The server's own JetStream does not list that stream.
+func TestPubWaitsForAStreamInAnotherDomain(t *testing.T) {
+	t.Parallel()
+	url := natsserver.Start(t, server.Options{JetStream: true, JetStreamDomain: "edge", StoreDir: t.TempDir()}).ClientURL()
+	nc := streamsOf(t, url).Conn()
+	defer nc.Close()
+	copies := 0
+	_, err := nc.Subscribe("s", func(m *nats.Msg) {
+		if copies++; copies == 1 || copies > 3 {
+			_ = m.Respond(fmt.Appendf(nil, `{"stream":"S","domain":"hub","seq":%d}`, copies))
+		}
+	})
+	testenv.Must(t, err)
+	testenv.Must(t, nc.Flush())
+	if _, got := run(t, 0, "pub", "-J", "s", "x", "--count=2", "-s", url); strings.Count(got, "store delayed") != 1 {
+		t.Errorf("printed %q, want the delay once", got)
+	}
+}
+
 // The first message is stored, but its ack is lost with the connection.
 func TestPubStoresOnceAfterAReconnect(t *testing.T) {
 	t.Parallel()
@@ -210,6 +230,7 @@ func TestPubStoresOnceAfterAReconnect(t *testing.T) {
 	sub.stdout.awaitText(t, "1\n")
 	b.Client("pub").Reset(t)
 	b.Client("pub").Heal(t)
+	pub.stderr.awaitText(t, "will send 1 unconfirmed message again")
 	pub.stderr.awaitText(t, "sending all messages that the stream has not confirmed")
 	input.Close()
 
