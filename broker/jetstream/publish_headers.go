@@ -36,6 +36,16 @@ func (h headers) scan() (id []byte, hasOthers bool) {
 	return id, false
 }
 
+// onlyID returns the message ID of a block in the usual form that has nothing else. ok is false for any other block.
+func (h headers) onlyID() (id []byte, ok bool) {
+	const start, end = "NATS/1.0\r\n" + headerMsgID + ": ", "\r\n\r\n"
+	if len(h) <= len(start)+len(end) || string(h[:len(start)]) != start || string(h[len(h)-len(end):]) != end {
+		return nil, false
+	}
+	id = h[len(start) : len(h)-len(end)]
+	return id, id[0] > ' ' && bytes.IndexByte(id, '\n') < 0
+}
+
 // headerValue returns the value from the text after a header's colon.
 func headerValue(text []byte) []byte {
 	value, _, _ := bytes.Cut(text, []byte("\r\n"))

@@ -128,7 +128,9 @@ func TestScanAgreesWithGet(t *testing.T) {
 		"Nats-Msg-Id-2: a\r\nNats-Msg-Id:b\r\n": true,
 	} {
 		h := headers("NATS/1.0\r\n" + lines + "\r\n")
-		if id, hasOthers := h.scan(); string(id) != string(h.get(headerMsgID)) || hasOthers != wantOthers {
+		var msg newMessage
+		msg.setHeader(h)
+		if id, hasOthers := msg.scanHeaders(); string(id) != string(h.get(headerMsgID)) || hasOthers != wantOthers {
 			t.Errorf("%q has the ID %q; other headers: %v", lines, id, hasOthers)
 		}
 	}

@@ -29,35 +29,23 @@ const maxArguments = 5
 // treat a carriage return as a space. With one in a subject, a publisher could add arguments to the
 // MSG that these clients receive.
 func splitFields(arg []byte, fields *[maxArguments][]byte) int {
-	n, start := 0, -1
-	for i, c := range arg {
-		switch {
-		case c > ' ':
-			if start < 0 {
-				start = i
+	n := 0
+	for start := 0; start < len(arg); start++ {
+		end := endOfWord(arg, start)
+		for ; end < len(arg) && !isSpace(arg[end]); end = endOfWord(arg, end+1) {
+			if arg[end] == '\r' { // any other control character is part of a field
+				return -1
 			}
-		case isSpace(c):
-			if start < 0 {
-				continue
-			}
-			if n == maxArguments {
-				return n + 1
-			}
-			fields[n] = arg[start:i:i] // without spare capacity, so that append never changes arg
-			n++
-			start = -1
-		case c == '\r':
-			return -1
-		case start < 0: // any other control character is part of a field
-			start = i
 		}
-	}
-	if start >= 0 {
+		if end == start {
+			continue
+		}
 		if n == maxArguments {
 			return n + 1
 		}
-		fields[n] = arg[start:len(arg):len(arg)]
+		fields[n] = arg[start:end:end] // without spare capacity, so that append never changes arg
 		n++
+		start = end
 	}
 	return n
 }

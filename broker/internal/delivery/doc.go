@@ -16,7 +16,7 @@
 // Permissions and all features are checked when a route is made, so an ordinary message takes no lock and calls no
 // interface. If a client publishes to new subjects all the time, most of its routes are not cached, because caching would
 // cost more than it saves. Above 4 KiB, a cache takes a route only at its second use, and all caches share a quarter of the
-// memory budget.
+// memory budget. A participant's answers to one client share a route if their subjects differ only in the last token.
 //
 // # Fan-out
 //

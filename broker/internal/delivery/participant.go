@@ -11,7 +11,12 @@ import (
 // subscribers of <to>, but they receive it with <subject>. So a stream can send a message that was
 // published to orders.new to a consumer's inbox.
 func (p *publisher) publishForParticipant(op *wire.Op) {
-	r := p.lookup(op.SID)
+	var r *route
+	if isAnswer := op.Reply == nil && string(op.Subject) == string(op.SID); isAnswer {
+		r = p.lookupAnswer(op.SID)
+	} else {
+		r = p.lookup(op.SID)
+	}
 	r.address(op)
 	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
 	// Without one, deliver builds the MSG from op, with <subject>.

@@ -355,6 +355,29 @@ func (r *List[O]) Find(published []byte, m *Match[O]) {
 	r.root.collect(0, published, m)
 }
 
+// HasLiteral reports whether a published subject has a subscription without wildcards.
+func (r *List[O]) HasLiteral(published []byte) bool { return r.literal.Get(published) != nil }
+
+// MayNameLastToken returns false if the same wildcard subscriptions match a published subject with any last token.
+func (r *List[O]) MayNameLastToken(published []byte) bool {
+	return branch[O]{node: &r.root}.mayNameLastToken(published)
+}
+
+func (b branch[O]) mayNameLastToken(rest []byte) bool {
+	if b.only != nil {
+		// _INBOX.*.1.> does not match a subject of three tokens, so a wildcard at the end is enough.
+		return !strings.HasSuffix(b.only.Subject(), ".*") && !strings.HasSuffix(b.only.Subject(), ".>")
+	}
+	if b.node == nil {
+		return false
+	}
+	token, rest, more := subject.Cut(rest)
+	if !more {
+		return b.node.children.Len() > 0
+	}
+	return b.node.children.Get(token).mayNameLastToken(rest) || b.node.star.mayNameLastToken(rest)
+}
+
 // Reset empties m and keeps its memory for the next use.
 func (m *Match[O]) Reset() {
 	clear(m.Plain)
