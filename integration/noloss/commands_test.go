@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"vigil/internal/lab"
+	"vigil/internal/lab/fault"
 	"vigil/internal/lab/rig"
 	"vigil/internal/testenv"
 )
@@ -25,7 +26,7 @@ func TestCommandsMissNothing(t *testing.T) {
 	for _, name := range []string{lab.Vigil, lab.VigilSecured, lab.NATSServer, lab.NATSServerSecured} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			checkCommands(t, newStreamServer(t, name))
+			checkCommands(t, newStreamServer(t, name, fault.PacketsDropped))
 		})
 	}
 }

@@ -23,34 +23,39 @@ import (
 	"vigil/internal/testkit/pki"
 )
 
-// streamServer is vigil broker or nats-server with JetStream, on a host of its own. Both read the same configuration file.
+// streamServer is vigil broker or nats-server with JetStream. Both read the same configuration file.
 type streamServer struct {
-	site        *fault.Site
+	addr        string
+	site        *fault.Site // nil on loopback
 	command     fault.Command
 	process     *fault.Process
 	clientFlags []string
 }
 
-// newStreamServer starts a server with a name of the lab, such as "vigil-tls".
-func newStreamServer(t *testing.T, name string) *streamServer {
-	rig.NeedPackets(t)
+// newStreamServer starts a server with a name of the lab, such as "vigil-tls". mode is fault.PacketsDropped, for a host
+// of its own, or rig.OnLoopback.
+func newStreamServer(t *testing.T, name string, mode fault.Mode) *streamServer {
 	dir := t.TempDir()
 	save := func(name string, content []byte) string {
 		path := filepath.Join(dir, name)
 		testenv.Must(t, os.WriteFile(path, content, 0o600))
 		return path
 	}
-	site := testenv.MustGet[*fault.Site](t)(fault.NewSite(fault.PacketsDropped))
-	t.Cleanup(func() { testenv.Must(t, site.Close()) })
-
-	s := &streamServer{site: site, clientFlags: []string{"--server", "nats://" + site.Addr()}}
-	config := fmt.Appendf(nil, "listen: %q\njetstream { store_dir: %q }\n", site.Addr(), filepath.Join(dir, "data"))
+	s := &streamServer{addr: fmt.Sprint("127.0.0.1:", testenv.Port(t))}
+	if mode == fault.PacketsDropped {
+		rig.NeedPackets(t)
+		s.site = testenv.MustGet[*fault.Site](t)(fault.NewSite(mode))
+		t.Cleanup(func() { testenv.Must(t, s.site.Close()) })
+		s.addr = s.site.Addr()
+	}
+	s.clientFlags = []string{"--server", "nats://" + s.addr}
+	config := fmt.Appendf(nil, "listen: %q\njetstream { store_dir: %q }\n", s.addr, filepath.Join(dir, "data"))
 	name, hasTLS := lab.Plain(name)
 	if hasTLS {
-		ca, cert, key := issueCertificate(t, site.Addr())
+		ca, cert, key := issueCertificate(t, s.addr)
 		config = fmt.Appendf(config, "tls { cert_file: %q, key_file: %q, timeout: %v }\n",
 			save("cert.pem", cert), save("key.pem", key), testenv.Patience.Seconds())
-		s.clientFlags = []string{"--server", "tls://" + site.Addr(), "--tlsca", save("ca.pem", ca)}
+		s.clientFlags = []string{"--server", "tls://" + s.addr, "--tlsca", save("ca.pem", ca)}
 	}
 	file := save("server.conf", config)
 	s.command = fault.Command{Args: []string{lab.NATSServer, file}}
@@ -78,7 +83,12 @@ func (s *streamServer) start(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	s.process = testenv.MustGet[*fault.Process](t)(s.site.Start(ctx, s.command))
+	start := fault.StartProcess
+	if s.site != nil {
+		start = s.site.Start
+	}
+	s.process = testenv.MustGet[*fault.Process](t)(start(ctx, s.command))
+	t.Cleanup(s.process.Kill)
 }
 
 // vigil starts a command as a client of this server. Spaces separate the arguments.
