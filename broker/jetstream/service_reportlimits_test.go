@@ -87,6 +87,22 @@ func TestMonitoringAtALimit(t *testing.T) {
 	}
 }
 
+func TestMonitoringNamesIDsThatFillTheBudget(t *testing.T) {
+	testenv.NeedAll(t)
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, MemoryBudget: 8 * mb,
+		Participants: []broker.Participant{New(Config{MaxMemory: 100 * mb})}})
+	testenv.Must(t, err)
+	defer stop(t, b)
+	js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+	testenv.Must(t, err)
+	_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage, Duplicates: time.Hour})
+	testenv.Must(t, err)
+	for i := 0; err == nil; i++ {
+		_, err = js.Publish(t.Context(), "S", nil, jetstream.WithMsgID(fmt.Sprintf("%050000d", i)))
+	}
+	awaitSummary(t, b.MonitorAddr().String(), "critical", "1 client: "+fullOfIDs)
+}
+
 // Dashboards divide the stored bytes by max_storage. Without max_file_store, the disk is the limit.
 func TestLimitForStorageInMonitoring(t *testing.T) {
 	for _, maxDisk := range []int64{0, 10_000} {
