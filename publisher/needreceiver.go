@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 
 // ErrNoReceiver: there was no subscriber to the subject of a message, and no stream holds it.
 var ErrNoReceiver = errors.New("there is no subscriber to the subject")
+
+var errNeedReceiverWithConfirmed = errors.New("publisher: config: NeedReceiver does not work with Confirmed, because it sends no " +
+	"message again; to keep each message until a stream has it, remove both, and call StoreAsync in place of Publish")
 
 const (
 	receiverMark   = '+'                    // follows the prefix of the reply subjects, like asyncMark
@@ -62,7 +66,8 @@ func (c *receiverCheck) add(m *Msg, isSync bool) (reply string, number uint64, e
 	if err != nil {
 		return "", 0, err
 	}
-	r := recentMsg{subject: m.Subject, size: len(m.Subject) + len(m.Data)}
+	// Without the copy, each Publish would move its message to the heap, also without NeedReceiver.
+	r := recentMsg{subject: strings.Clone(m.Subject), size: len(m.Subject) + len(m.Data)}
 	if c.p.cfg.KeepUnconfirmed > 0 {
 		r.data = bytes.Clone(m.Data)
 		if len(m.Header) > 0 {

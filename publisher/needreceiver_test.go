@@ -3,6 +3,7 @@ package publisher_test
 import (
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -64,5 +65,13 @@ func TestNeedReceiverReportsARefusal(t *testing.T) {
 	e := events.Nth(t, publisher.EventNoReceiver, 1)
 	if _, isRefusal := errors.AsType[*publisher.JetStreamError](e.Err); !isRefusal || e.Subject != "jobs" || e.Unconfirmed.Messages != 1 {
 		t.Errorf("the event is %v", e)
+	}
+}
+
+// A program with both settings relies on a guarantee that only StoreAsync gives.
+func TestNeedReceiverIsRefusedWithConfirmed(t *testing.T) {
+	_, err := publisher.Connect(t.Context(), "nats://127.0.0.1:1", publisher.Config{NeedReceiver: true, Confirmed: true})
+	if err == nil || !strings.Contains(err.Error(), "StoreAsync") {
+		t.Errorf("Connect returns %v", err)
 	}
 }
