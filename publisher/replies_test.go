@@ -205,3 +205,18 @@ func TestInboxPrefix(t *testing.T) {
 		}
 	}
 }
+
+// The stream stores a message although its ack cannot arrive. A program that sends it again would store it twice.
+func TestStoreAsyncWithoutAnInboxMayBeStored(t *testing.T) {
+	t.Parallel()
+	s := natsserver.Start(t, server.Options{
+		Users: []*server.User{{Username: "joe", Password: "s3cret", Permissions: &server.Permissions{
+			Subscribe: &server.SubjectPermission{Allow: []string{"_INBOX_joe.>"}},
+		}}}})
+	pub := connect(t, strings.Replace(s.ClientURL(), "//", "//joe:s3cret@", 1), publisher.Config{})
+	testenv.Must(t, storeAsync(within(t), pub, "orders.new", nil))
+	err := pub.Flush(within(t))
+	if _, failed := errors.AsType[*publisher.StoreError](err); !failed || !strings.Contains(err.Error(), "may be stored") {
+		t.Errorf("got %v", err)
+	}
+}
