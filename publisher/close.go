@@ -35,7 +35,8 @@ func (p *Publisher) Drain(ctx context.Context) error {
 // Config.CloseTimeout.
 //
 // Close waits for the results of StoreAsync by the same rule, and its error can wrap a *[StoreError]. Each result is
-// progress, so Close follows a slow worker's full queue without a bound.
+// progress, so Close follows a slow worker's full queue without a bound. But below 16 KiB, it ends after 2 s without a
+// result. If a job can take a second or more, call Drain.
 //
 // Close waits only while a connection is open. For a Publisher from [From], it is the same as the subscriber's Close.
 //
