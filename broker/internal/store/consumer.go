@@ -3,6 +3,7 @@ package store
 //vigil:pure
 
 import (
+	"iter"
 	"maps"
 	"slices"
 )
@@ -28,6 +29,9 @@ type Frozen struct {
 	EncodePart func()
 	// State returns the encoded state. The store calls it last, from another goroutine.
 	State func() Parts
+	// Produce replaces State for a state that is too large to be in memory at once. It may reuse one buffer of about
+	// PartBytes. The store runs it for the size and for each copy, so it must yield the same bytes every time.
+	Produce iter.Seq[[]byte]
 }
 
 // PartSize is the number of elements for a call of Frozen.EncodePart.
@@ -100,17 +104,23 @@ func (c *Consumer) freeze() *consumerSnapshot {
 	return s
 }
 
-func (c *consumerSnapshot) encode() Parts {
+func (c *consumerSnapshot) encode(file *fileBody) {
 	var head, changes encoder
-	state := c.State()
+	state := c.Produce
+	if state == nil {
+		state = slices.Values(c.State())
+	}
+	size := totalLen(state)
 	head.string(c.name)
 	head.bytes(c.config)
-	head.uvarint(uint64(state.size()))
+	head.uvarint(uint64(size))
 	changes.uvarint(uint64(len(c.changes)))
 	for _, change := range c.changes {
 		changes.bytes(change)
 	}
-	return slices.Concat(Parts{head.b}, state, Parts{changes.b})
+	file.add(head.b)
+	file.addSeq(state, size)
+	file.add(changes.b)
 }
 
 // Consumers returns the names of the stream's consumers, sorted.

@@ -89,7 +89,7 @@ func TestFieldsOfLaterPrograms(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(name, slices.Concat(encodeFile(version, append(body, "later"...))...), 0o600); err != nil {
+		if err := os.WriteFile(name, JoinSeq(encodeFile(version, slices.Values(Parts{body, []byte("later")}))), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

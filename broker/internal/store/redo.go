@@ -27,7 +27,7 @@ const (
 // writeRedo creates redoFile with frames for one journal file. The journal is unchanged after an error.
 func (s *Store) writeRedo(frames []byte) error {
 	fs := s.cfg.FS
-	err := vfs.Replace(fs, redoDraft, encodeFile(redoVersion, frames))
+	err := vfs.ReplaceSeq(fs, redoDraft, encodeFile(redoVersion, slices.Values(Parts{frames})))
 	if err == nil {
 		err = fs.Mkdir(redoDir)
 	}

@@ -18,7 +18,8 @@ func contentOf(s stateSnapshot) []byte {
 	for _, block := range s.blocks {
 		block.encode()
 	}
-	return slices.Concat(s.content()...)
+	file, _ := s.content()
+	return JoinSeq(file)
 }
 
 // A snapshot does not see the changes that the stream makes before the snapshot is encoded.

@@ -154,7 +154,8 @@ func TestCheckpointFindsLastMessages(t *testing.T) {
 			if _, err := snapshot.complete(); err != nil {
 				t.Fatal(err)
 			}
-			if err := saved.decode(slices.Concat(snapshot.content()...)); err != nil {
+			file, _ := snapshot.content()
+			if err := saved.decode(JoinSeq(file)); err != nil {
 				t.Fatal(err)
 			}
 			for name, s := range saved.Subjects(nil) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
+	"vigil/internal/testenv"
 )
 
 func generatedID(publisher, counter uint32) []byte {
@@ -106,5 +108,41 @@ func TestMemoryOfIDs(t *testing.T) {
 				t.Errorf("%s: %d IDs use %d bytes, and count as %d", name, left, used, counted)
 			}
 		}
+	}
+}
+
+// A checkpoint needs no memory for the encoded IDs, and Open needs it only once.
+func TestMemoryToSaveAndReadIDs(t *testing.T) {
+	const n = 100_000
+	allocated := func(f func()) int {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		f()
+		runtime.ReadMemStats(&after)
+		return int(after.TotalAlloc - before.TotalAlloc)
+	}
+	dir, err := vfs.Dir(t.TempDir())
+	testenv.Must(t, err)
+	defer dir.Close()
+	s, err := store.Open(store.Config{FS: dir})
+	testenv.Must(t, err)
+	d := Load(s.Create("S", store.Limits{}, nil), false, 0, 0, 0)
+	for i := range uint32(n) {
+		d.Add(generatedID(1, i), uint64(i+1), int64(i), int64(i), false)
+	}
+	testenv.Must(t, s.Take().Commit())
+	want := d.state()
+
+	if got := allocated(func() { testenv.Must(t, s.Close()) }); got > len(want)/2 {
+		t.Errorf("the checkpoint allocated %d bytes for a state of %d", got, len(want))
+	}
+	got := allocated(func() { s, err = store.Open(store.Config{FS: dir}) })
+	testenv.Must(t, err)
+	defer s.Close()
+	if got >= 2*len(want) {
+		t.Errorf("Open allocated %d bytes for a state of %d", got, len(want))
+	}
+	if loaded := Load(s.Streams()["S"], false, n, 0, 0); !bytes.Equal(loaded.state(), want) {
+		t.Error("the loaded IDs differ")
 	}
 }
