@@ -12,6 +12,9 @@ import (
 // reportDelayOfFailures is how long failures are collected for one EventDropped.
 const reportDelayOfFailures = 200 * time.Millisecond
 
+// maxExamples limits the failures from which a StoreError takes its Err. Wait may return any of them first.
+const maxExamples = 100
+
 // finish gives a message its result, and removes it. The caller holds mu.
 func (q *storeQueue) finish(s *PendingStore, stored Stored, err error) {
 	if s.state == inTrial {
@@ -38,6 +41,9 @@ func (q *storeQueue) fail(s *PendingStore, err error) {
 	}
 	q.failures.Messages++
 	q.failures.Err, s.unseen = err, q.failures
+	if len(q.examples) < maxExamples {
+		q.examples = append(q.examples, s)
+	}
 	if q.dropped.Err == nil {
 		q.dropped = Event{Kind: EventDropped, At: time.Now(), Subject: s.subject, Err: err}
 		time.AfterFunc(reportDelayOfFailures, q.emitDropped)
@@ -105,7 +111,10 @@ func (q *storeQueue) TakeFailures() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	failures := q.failures
-	q.failures = nil
+	if len(q.examples) > 0 {
+		failures.Err = q.examples[0].err
+	}
+	q.failures, q.examples = nil, nil
 	if failures == nil || failures.Messages == 0 {
 		return nil
 	}
