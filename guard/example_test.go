@@ -96,9 +96,10 @@ func Example_consumer() {
 	// 2 pears
 }
 
-// A watch of a key-value store, whose server loses power and comes back. nats.go needs up to 20 s to notice
-// that the server has forgotten the watch. A new watch gets the newest value at once. It also loads all other values
-// of its keys again, and the program must repeat a Watch that fails.
+// A watch of a key-value store, whose server loses power and comes back. At a single server, the guard makes
+// the watch continue by itself. In a cluster, nats.go needs up to 20 s to notice that the watch is gone. A new watch
+// gets the newest value at once. It also loads all other values of its keys again, and the program must repeat a Watch
+// that fails.
 func Example_keyValue() {
 	test(func(t testing.TB) {
 		b := startBroker(t, natstest.Config{JetStream: true})
