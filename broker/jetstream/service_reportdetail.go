@@ -1,9 +1,11 @@
 package jetstream
 
 import (
+	"encoding/json"
 	"slices"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // streamDetail returns the entry for a stream in a report, without configuration and consumers.
@@ -11,8 +13,10 @@ func streamDetail(s *stream) service.StreamDetail {
 	info := s.infoWithoutConfig()
 	capacity := service.CapacitySettings{Storage: s.config.Storage, Retention: s.config.Retention, Discard: s.config.Discard,
 		MaxMessages: s.config.MaxMsgs, MaxBytes: s.config.MaxBytes, MaxPerSubject: s.config.MaxMsgsPerSubject, Sealed: s.config.Sealed}
+	routing := api.StreamConfig{Subjects: s.config.Subjects, SubjectTransform: s.config.SubjectTransform, Republish: s.config.Republish,
+		Mirror: s.config.Mirror, Sources: s.config.Sources}
 	return service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(),
-		Mirror: info.Mirror, Sources: info.Sources, Capacity: capacity}
+		Mirror: info.Mirror, Sources: info.Sources, Capacity: capacity, EncodeRouting: func() ([]byte, error) { return json.Marshal(routing) }}
 }
 
 // consumerDetail returns the entry for a consumer in a report, without configuration.
@@ -21,7 +25,8 @@ func consumerDetail(c *streamConsumer, stream *service.StreamDetail) service.Con
 	info.Cluster = stream.Cluster
 	info.Delivery = service.DeliverySettings{Subject: c.Config.DeliverSubject, MaxAckPending: c.Config.MaxAckPending,
 		Durable: c.Config.Durable, AckPolicy: c.Config.AckPolicy, MaxDeliver: c.Config.MaxDeliver,
-		AckWait: c.Config.AckWait, Backoff: c.Config.BackOff, PriorityPolicy: c.Config.PriorityPolicy}
+		AckWait: c.Config.AckWait, Backoff: c.Config.BackOff, PriorityPolicy: c.Config.PriorityPolicy,
+		Filter: c.Config.FilterSubject, Filters: c.Config.FilterSubjects}
 	return info
 }
 

@@ -9,9 +9,13 @@ package doctor
 // and SlowSince of the clients in current. To keep these times, pass current as previous in the next
 // call.
 func Diagnose(subject, account string, current, previous *Snapshot) Report {
+	return diagnose(subject, account, current, previous).report
+}
+
+func diagnose(subject, account string, current, previous *Snapshot) *diagnosis {
 	d := examine(subject, account, current, previous)
 	d.checkUnqueriedHubs()
 	d.noteUnseen()
 	d.finish()
-	return d.report
+	return d
 }

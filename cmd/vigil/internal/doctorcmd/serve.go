@@ -114,7 +114,8 @@ func (f *doctorFlags) serve(cmd *cobra.Command, address string) error {
 		}
 		return snapshot, err
 	}
-	board := status.New(takeSnapshot, "")
+	addAccounts := func(ctx context.Context, s *doctor.Snapshot) { s.QueryAccounts(ctx, "") }
+	board := status.New(takeSnapshot, addAccounts, "")
 	if _, err := takeSnapshot(ctx); err != nil && ctx.Err() == nil { // the page shows the error, too, and tries again
 		f.PrintNote(time.Now(), "the servers do not answer yet: "+cli.Text(err))
 	}

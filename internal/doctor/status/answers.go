@@ -1,0 +1,44 @@
+package status
+
+import (
+	"context"
+	"time"
+
+	"vigil/internal/doctor"
+)
+
+// AddAccounts is a function that adds the imports and mappings to a snapshot. Only a search for a subject needs them.
+type AddAccounts func(ctx context.Context, s *doctor.Snapshot)
+
+// Both limits together are below the 4 s after which the page reports an outage.
+const (
+	maxAnswerWait   = time.Second // for the other searches
+	accountsTimeout = 2 * time.Second
+)
+
+// answerer diagnoses the subjects for which users search, one at a time. After a diagnosis that took d, it pauses for
+// costFactor × d, at most maxReuse. So the searches cannot take the CPU from the broker's clients.
+type answerer struct {
+	addAccounts AddAccounts
+	slot        chan struct{} // a lock, which is also held during the pause
+}
+
+// answer returns nil if it is not the subject's turn within maxAnswerWait.
+func (a *answerer) answer(ctx context.Context, subject string, v *view) *doctor.Answer {
+	select {
+	case a.slot <- struct{}{}:
+	case <-time.After(maxAnswerWait):
+		return nil
+	case <-ctx.Done():
+		return nil
+	}
+	begun := time.Now()
+	defer func() { time.AfterFunc(min(costFactor*time.Since(begun), maxReuse), func() { <-a.slot }) }()
+	if v.withAccounts == nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), accountsTimeout) // other requests use the result, too
+		defer cancel()
+		v.withAccounts = v.snapshot.CopyForAnswers()
+		a.addAccounts(ctx, v.withAccounts)
+	}
+	return doctor.NewAnswer(subject, v.withAccounts, v.previous)
+}
