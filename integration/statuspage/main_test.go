@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/commands"
 )
@@ -15,10 +16,11 @@ import (
 const sideBySide = 9 // the tests mostly wait for the page's next refresh
 
 func TestMain(m *testing.M) {
-	testenv.SideBySide(sideBySide)
-	status := testenv.Run(m)
-	commands.Remove()
-	os.Exit(status)
+	os.Exit(fault.RunIsolated(func() int {
+		testenv.SideBySide(sideBySide)
+		defer commands.Remove()
+		return testenv.Run(m)
+	}))
 }
 
 // TestInBrowser has all tests as its subtests, so that they share one browser.
@@ -31,6 +33,7 @@ func TestInBrowser(t *testing.T) {
 		kinds []serverKind
 		run   func(*system)
 	}{
+		{"host cut off", both, testHostCutOff},
 		{"pause", []serverKind{vigilBroker}, testPause},
 		{"suspended browser", []serverKind{vigilBroker}, testSuspendedBrowser},
 		{"server stops", both, testServerStops},
@@ -42,6 +45,11 @@ func TestInBrowser(t *testing.T) {
 		{"cluster on a phone", []serverKind{natsServer}, testClusterOnPhone},
 		{"backslash", both, testBackslash},
 		{"names with HTML", both, testNamesWithHTML},
+
+		{"subject with monitoring", both, func(s *system) { testSubjects(s, "") }},
+		{"subject as system user", both, func(s *system) { testSubjects(s, "admin") }},
+		{"subject as ordinary user", both, func(s *system) { testSubjects(s, "ann") }},
+		{"search for a name", []serverKind{vigilBroker}, testSearchForName},
 
 		{"stale subscriber", both, testStaleSubscriber},
 		{"slow subscriber", both, testSlowSubscriber},

@@ -93,7 +93,7 @@ func testStuckConsumers(s *system) {
 		"paused.* is paused for another",
 		"full.* delivers nothing until its reader acknowledges a message",
 	)
-	p.awaitText("h1", "^1 client: 4 stuck consumers$")
+	p.awaitText("h1", "^1 client: 3 stuck consumers, 1 paused consumer$")
 	// The backlog includes the messages that are not acknowledged, as in vigil stream info.
 	p.awaitText("#streamRows", `busy\D*23\D* 1 not acknowledged`, `paused\D*23\b`, `full\D*23\b`)
 	p.picture("consumers")

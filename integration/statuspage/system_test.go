@@ -39,12 +39,15 @@ const (
 
 // settings are those of a server. The zero value of a field is the server's default.
 type settings struct {
+	host         string // for clients; 127.0.0.1 by default
 	pingInterval time.Duration
 	pingMax      int
 	maxPending   int
 	maxDisk      int64
 	tls          *tls.Config
 	password     string // of the user ann
+	// hasUsers adds ann, who is the default user, and admin of the system account. It also maps quotes.old to prices.
+	hasUsers bool
 
 	// Only for the broker.
 	diskReserve int64
@@ -80,14 +83,14 @@ func (s *system) start(with settings) {
 	}
 	s.startNATSServer(with)
 	if s.page == "" {
-		s.startDoctor(monitor)
+		s.startDoctor("--monitor", monitor)
 	}
 }
 
 func (s *system) startBroker(with settings) {
 	s.t.Helper()
 	config := broker.Config{
-		Host: "127.0.0.1", Port: broker.RandomPort, MonitorPort: s.monitorPort, MaxControlLine: maxControlLine, AuthTimeout: testenv.Patience,
+		Host: cmp.Or(with.host, "127.0.0.1"), Port: broker.RandomPort, MonitorPort: s.monitorPort, MaxControlLine: maxControlLine, AuthTimeout: testenv.Patience,
 		PingInterval: with.pingInterval, PingMax: with.pingMax, MaxPending: with.maxPending, LeafPort: with.leafPort, LeafRemotes: with.leafRemotes,
 		Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: s.t.TempDir(), MaxDisk: with.maxDisk, DiskReserve: with.diskReserve})},
 	}
@@ -97,6 +100,14 @@ func (s *system) startBroker(with settings) {
 	if with.password != "" {
 		config.Users = []broker.User{{Name: "ann", Proof: broker.Password(with.password)}}
 	}
+	if with.hasUsers {
+		config.NoAuthUser, config.Users = "ann", []broker.User{
+			{Name: "ann", Proof: broker.Password("ann"), Permissions: &broker.Permissions{Subscribe: broker.Subjects{Deny: []string{"secret.>"}}}},
+			{Name: "admin", Proof: broker.Password("admin"), Account: broker.DefaultSystemAccount},
+		}
+		mapping := broker.Mapping{Subject: "quotes.old", To: []broker.MappedTo{{Subject: "prices", Percent: 100}}}
+		config.Accounts = []broker.Account{{Name: broker.GlobalAccount, Rules: &broker.AccountRules{Mappings: []broker.Mapping{mapping}}}}
+	}
 	b := testenv.MustGet[*broker.Broker](s.t)(broker.Start(config))
 	s.url, s.stop = b.URL(), func() { _ = b.Shutdown(context.Background()) }
 	s.t.Cleanup(s.stop)
@@ -105,7 +116,7 @@ func (s *system) startBroker(with settings) {
 func (s *system) startNATSServer(with settings) {
 	s.t.Helper()
 	options := server.Options{
-		HTTPHost: "127.0.0.1", HTTPPort: s.monitorPort, MaxControlLine: maxControlLine, AuthTimeout: testenv.Patience.Seconds(),
+		Host: cmp.Or(with.host, "127.0.0.1"), HTTPHost: "127.0.0.1", HTTPPort: s.monitorPort, MaxControlLine: maxControlLine, AuthTimeout: testenv.Patience.Seconds(),
 		PingInterval: with.pingInterval, MaxPingsOut: with.pingMax, MaxPending: int64(with.maxPending),
 		JetStream: true, StoreDir: s.t.TempDir(), JetStreamMaxStore: with.maxDisk, JetStreamMaxMemory: 64 << 20,
 		TLSConfig: with.tls, TLSTimeout: testenv.Patience.Seconds(),
@@ -116,13 +127,24 @@ func (s *system) startNATSServer(with settings) {
 	if with.password != "" {
 		options.Username, options.Password = "ann", with.password
 	}
+	if with.hasUsers {
+		system := server.NewAccount("SYS")
+		options.Accounts, options.SystemAccount = []*server.Account{system}, system.Name
+		options.NoAuthUser, options.Users = "ann", []*server.User{
+			{Username: "ann", Password: "ann", Permissions: &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"secret.>"}}}},
+			{Username: "admin", Password: "admin", Account: system},
+		}
+	}
 	n := natsserver.Start(s.t, options)
+	if with.hasUsers {
+		testenv.Must(s.t, n.GlobalAccount().AddMapping("quotes.old", "prices"))
+	}
 	s.url, s.stop = n.ClientURL(), func() { natsserver.Stop(n) }
 }
 
-func (s *system) startDoctor(monitors ...string) {
+func (s *system) startDoctor(flags ...string) {
 	s.t.Helper()
-	doctor := exec.CommandContext(s.t.Context(), commands.Path(s.t, "vigil"), "doctor", "--serve", "127.0.0.1:0", "--monitor", strings.Join(monitors, ","))
+	doctor := exec.CommandContext(s.t.Context(), commands.Path(s.t, "vigil"), append([]string{"doctor", "--serve", "127.0.0.1:0"}, flags...)...)
 	out, err := doctor.StdoutPipe()
 	testenv.Must(s.t, err)
 	testenv.Must(s.t, doctor.Start())

@@ -209,7 +209,7 @@ func testClusterOnPhone(s *system) {
 	for _, n := range natsserver.StartCluster(s.t, options, options) {
 		monitors = append(monitors, "http://"+n.MonitorAddr().String())
 	}
-	s.startDoctor(monitors...)
+	s.startDoctor("--monitor", strings.Join(monitors, ","))
 	p := s.open()
 	p.awaitText("#members", "n1", "n2")
 	p.expectFit(phoneWindow)
