@@ -19,8 +19,19 @@ type Loss struct {
 	Reason  string    `json:"reason"`  // the server's text, such as "Stale Connection"
 	Why     string    `json:"why"`     // the doctor's explanation
 	Clients int       `json:"clients"` // number of connections
-	Back    int       `json:"back"`    // number of clients that have their subjects again
+	Back    int       `json:"back"`    // number of clients that have returned with their subjects
+	Brief   int       `json:"brief"`   // number of other clients, which returned for less than a minute
 	Names   []string  `json:"names"`   // of at most maxLossNames clients, the missing ones first
+	// Connections has at most maxLossNames: those that match the search if any does, the missing ones first.
+	Connections []LostClient `json:"connections"`
+}
+
+// LostClient is one connection of a Loss. Its fields are as in ClientState.
+type LostClient struct {
+	Name          string    `json:"name"`
+	Address       string    `json:"address"`
+	Subscriptions int       `json:"subscriptions"`
+	Subjects      []Subject `json:"subjects"`
 }
 
 // lossGap is the longest time between the first and the last disconnect of one Loss.
@@ -32,7 +43,7 @@ type disconnect struct {
 	client *Client
 	reason disconnectReason
 	level  Level
-	isBack bool
+	result outcome // the worst of its subjects
 }
 
 // disconnects returns the connections that were lost, or refused after they had subscribed. The latest is first.
@@ -53,11 +64,25 @@ func (s *Snapshot) disconnects() (list []disconnect) {
 	return list
 }
 
-// UnlistedSuccessors returns the open connections that may replace a lost one, and whose Subs are incomplete.
-// Only their other subscriptions can show whether the client has its subjects again.
-func (s *Snapshot) UnlistedSuccessors() []*Client { return s.unlistedSuccessors((*Client).account) }
+// Unlisted returns the open connections whose Subs are incomplete. Those that may replace a lost one come first, and
+// then those with the fewest subscriptions.
+func (s *Snapshot) Unlisted() (clients []*Client) {
+	rank := make(map[*Client]int)
+	for _, c := range s.unlistedSuccessors((*Client).account) {
+		rank[c] = -1
+	}
+	for _, server := range s.Servers {
+		for i := range server.Clients {
+			if c := &server.Clients[i]; c.Stop == nil && c.NumSubs > len(c.Subs) {
+				clients = append(clients, c)
+			}
+		}
+	}
+	slices.SortStableFunc(clients, func(a, b *Client) int { return cmp.Or(rank[a]-rank[b], a.NumSubs-b.NumSubs) })
+	return clients
+}
 
-// unlistedSuccessors returns those UnlistedSuccessors that have the same key as the lost connection.
+// unlistedSuccessors returns the open connections with incomplete Subs that may replace a lost one with the same key.
 func (s *Snapshot) unlistedSuccessors(keyOf func(*Client) string) (clients []*Client) {
 	earliest := make(map[string]time.Time) // the last sign of life of a lost connection, by key
 	for _, lost := range s.disconnects() {
@@ -173,20 +198,22 @@ func (r *returns) outcome(c *Client, subject string) outcome {
 	return result
 }
 
-// checkReturn returns the worst finding about the subscriptions of a lost connection, and whether its client is back.
-func (d *diagnosis) checkReturn(lost *disconnect, r *returns) (worst Finding, isBack bool) {
+// checkReturn returns the worst finding about the subscriptions of a lost connection, and their worst outcome.
+func (d *diagnosis) checkReturn(lost *disconnect, r *returns) (worst Finding, least outcome) {
 	c, subs := lost.client, lost.neededSubs()
 	hasOther := r.isConnected[d.owners[c]]
-	hasSuccessor := r.outcome(c, anySubject) == reconnected
-	if hasSuccessor && lost.reason.level < Critical { // a restarted program may have other subjects, such as one with its own ID
-		return worst, true
+	least = r.outcome(c, anySubject)
+	if least >= returned && lost.reason.level < Critical { // a restarted program may have other subjects, such as one with its own ID
+		return worst, least
 	}
-	isBack = len(subs) > 0 || hasSuccessor
+	if len(subs) > 0 {
+		least = reconnected
+	}
 	isRecent := lost.server.Now.Sub(*c.Stop) <= maxDisconnectAge
 	for _, sub := range subs {
 		result := r.outcome(c, sub.withQueue())
-		isBack = isBack && result == reconnected
-		if result != noSuccessor || !isRecent || worst.Level > Note { // with closedAgain, the finding is about the last connection
+		least = min(least, result)
+		if result > briefRun || !isRecent || worst.Level > Note { // if a successor was lost, the finding is about that one
 			continue
 		}
 		worst, _ = d.subscriptionFinding(lost.server, c, sub, result, hasOther, r.subscribers[sub.Subject])
@@ -195,11 +222,14 @@ func (d *diagnosis) checkReturn(lost *disconnect, r *returns) (worst Finding, is
 		}
 	}
 	worst.Client = nil // its names are not safe to print
-	return worst, isBack || hasOther
+	if hasOther {
+		least = reconnected
+	}
+	return worst, least
 }
 
 // surveyLosses checks all closed connections. It returns the lost ones: the faults, and then the newest.
-func (d *diagnosis) surveyLosses() []Loss {
+func (d *diagnosis) surveyLosses() []lossGroup {
 	disconnects := d.current.disconnects()
 	if len(disconnects) == 0 {
 		return nil
@@ -208,19 +238,56 @@ func (d *diagnosis) surveyLosses() []Loss {
 	isReported := make(map[string]bool) // by owner
 	for i := range disconnects {
 		lost := &disconnects[i]
-		f, isBack := d.checkReturn(lost, &r)
-		lost.level, lost.isBack = f.Level, isBack
+		f, result := d.checkReturn(lost, &r)
+		lost.level, lost.result = f.Level, result
 		if owner := d.owners[lost.client]; f.Level > Note && !isReported[owner] {
 			isReported[owner] = true
 			d.add(f)
 		}
 	}
-	var losses []Loss
+	var losses []lossGroup
 	for _, group := range groupDisconnects(disconnects) {
-		losses = append(losses, newLoss(group))
+		losses = append(losses, lossGroup{newLoss(group), group})
 	}
-	slices.SortStableFunc(losses, func(a, b Loss) int { return worstFirst(a.Level, b.Level) })
+	slices.SortStableFunc(losses, func(a, b lossGroup) int { return worstFirst(a.Level, b.Level) })
 	return losses
+}
+
+// lossGroup is a Loss without its Connections, and all of its disconnects.
+type lossGroup struct {
+	Loss
+	all []disconnect
+}
+
+// searchLosses sets the losses of o. Those that match the search come first; the others stay, because they may be faults.
+func (o *Overview) searchLosses(groups []lossGroup, wanted search) {
+	var matching, others []lossGroup
+	for _, g := range groups {
+		var found []disconnect
+		for _, lost := range g.all {
+			if wanted.text != "" && wanted.matches(&surveyedClient{server: lost.server, client: lost.client}) {
+				found = append(found, lost)
+			}
+		}
+		if len(found) == 0 {
+			others = append(others, g)
+			continue
+		}
+		o.MatchingLost += len(found)
+		matching = append(matching, lossGroup{g.Loss, found})
+	}
+	o.Losses = []Loss{}
+	for _, g := range append(matching, others...) {
+		if len(o.Losses) == maxLosses {
+			o.MoreLosses += g.Clients
+			continue
+		}
+		for _, lost := range g.all[:min(len(g.all), maxLossNames)] {
+			c := lost.client
+			g.Connections = append(g.Connections, LostClient{c.nameAs(onPage), c.address(), max(c.NumSubs, len(c.Subs)), wanted.firstSubjects(c)})
+		}
+		o.Losses = append(o.Losses, g.Loss)
+	}
 }
 
 // groupDisconnects joins the disconnects with the same reason at about the same time. The latest must be first.
@@ -241,13 +308,14 @@ func groupDisconnects(disconnects []disconnect) (groups [][]disconnect) {
 func newLoss(group []disconnect) Loss {
 	latest := group[0]
 	loss := Loss{Time: *latest.client.Stop, Reason: onPage(latest.client.Reason), Why: latest.reason.why, Clients: len(group)}
-	rank := map[bool]int{false: 0, true: 1}
 	slices.SortStableFunc(group, func(a, b disconnect) int {
-		return cmp.Or(worstFirst(a.level, b.level), rank[a.isBack]-rank[b.isBack])
+		return cmp.Or(worstFirst(a.level, b.level), cmp.Compare(a.result, b.result))
 	})
 	loss.Level = group[0].level
 	for _, lost := range group {
-		if lost.isBack {
+		if lost.result == briefRun {
+			loss.Brief++
+		} else if lost.result > briefRun {
 			loss.Back++
 		}
 		if len(loss.Names) == maxLossNames {

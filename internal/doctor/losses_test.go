@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -87,13 +88,81 @@ func TestLostSubscriberOnThePage(t *testing.T) {
 	}
 }
 
+// lasting returns c as a connection that began and ended that long before noon.
+func lasting(from, to time.Duration, reason string, c Client) Client {
+	c = closedAgo(to, reason, c)
+	c.Start, c.Active = noon.Add(-from), *c.Stop
+	return c
+}
+
+func TestReturnMustLastAMinute(t *testing.T) {
+	const s, ended = time.Second, "Client Closed"
+	billing, pod := subscriberTo("billing", "orders"), subscriberTo("pod-2", "orders")
+	stale := closedAgo(300*s, "Stale Connection", billing)
+	for _, tc := range []struct {
+		name        string
+		clients     []Client
+		want        Level
+		back, brief int
+	}{
+		{"a tool with its name", []Client{stale, lasting(200*s, 195*s, ended, billing)}, Critical, 0, 1},
+		{"the tool runs twice", []Client{stale, lasting(200*s, 195*s, ended, billing), lasting(100*s, 95*s, ended, billing)}, Critical, 0, 1},
+		{"the tool, and then a new pod", []Client{stale, lasting(200*s, 195*s, ended, billing), pod}, Note, 1, 0},
+		{"it returns, and ends", []Client{stale, lasting(200*s, 100*s, ended, billing)}, Note, 1, 0},
+		{"it returns, and a tool runs", []Client{stale, lasting(200*s, 100*s, ended, billing), lasting(50*s, 45*s, ended, billing)}, Note, 1, 0},
+		{"a new pod ends", []Client{stale, lasting(200*s, 100*s, ended, pod)}, Note, 1, 0},
+		{"a stream's reader returns, and ends", []Client{closedAgo(300*s, "Stale Connection", subscriberTo("billing", "_INBOX.a")),
+			lasting(200*s, 100*s, ended, subscriberTo("billing", "_INBOX.b"))}, Note, 1, 0},
+		{"a batch job's next run", []Client{lasting(300*s, 295*s, "Read Error", billing), lasting(200*s, 195*s, ended, billing)}, Note, 1, 0},
+		{"a new copy starts first", []Client{lasting(300*s, 2*s, "Read Error", billing), pod}, Note, 1, 0},
+		{"a copy has started with it", []Client{lasting(10*s, 2*s, "Read Error", billing), billing}, Warning, 0, 0},
+	} {
+		o := overviewOf(tc.clients...)
+		if l := o.Losses[0]; o.Status != tc.want || l.Back != tc.back || l.Brief != tc.brief {
+			t.Errorf("%s: %+v, %+v", tc.name, o.Findings, o.Losses)
+		}
+		r := Diagnose("orders", "", SnapshotOf(Server{ID: "S", Now: noon, Vigil: true, Clients: tc.clients}), nil)
+		if text := r.Text(); tc.brief > 0 && !strings.Contains(text, "returned for less than a minute: stale") {
+			t.Errorf("%s:\n%s", tc.name, text)
+		}
+	}
+}
+
+func TestSearchFindsALostClient(t *testing.T) {
+	var clients []Client
+	for i := range 5 * maxLosses {
+		c := closedAgo(time.Duration(i/4)*time.Minute, "Stale Connection", subscriberTo("billing", "a", "b", "c", "d", "e", "f", "g", "h", fmt.Sprintf("orders.%d.*", i)))
+		c.CID, c.Port = uint64(i+1), 5000+i
+		clients = append(clients, c)
+	}
+	clients = append(clients, Client{CID: 1000, NumSubs: 5000})
+	survey := NewSurvey(SnapshotOf(Server{ID: "S", Now: noon, Vigil: true, Clients: clients}), nil)
+	for _, search := range []string{"orders.99.*", "orders.99.new", ":5099"} {
+		o := survey.Overview(search, 1)
+		c := o.Losses[0].Connections[0]
+		showsSubject := c.Subjects[0].Subject == "orders.99.*" || search == ":5099"
+		if o.MatchingLost != 1 || c.Address != "10.0.0.1:5099" || !showsSubject || !strings.Contains(fmt.Sprint(o.Unseen), "some subscriptions of 1 client") {
+			t.Errorf("%s: %d match, the first is %+v, not seen: %q", search, o.MatchingLost, c, o.Unseen)
+		}
+	}
+}
+
+func TestCutListOfClosedConnections(t *testing.T) {
+	for ago, want := range map[time.Duration]int{time.Minute: 1, maxDisconnectAge: 0} {
+		clients := slices.Repeat([]Client{closedAgo(ago, "Client Closed", subscriberTo(Name))}, closedListSize)
+		if o := overviewOf(clients...); strings.Count(fmt.Sprint(o.Unseen), "is cut") != want {
+			t.Errorf("closed %v ago: not seen: %q", ago, o.Unseen)
+		}
+	}
+}
+
 // The broker must list all subscriptions of a replacement that has a new name.
 func TestUnlistedSuccessorWithNewName(t *testing.T) {
 	pod := subscriberTo("pod-2", "prices")
 	pod.CID, pod.NumSubs = 2, 100
 	lost := closedAgo(time.Minute, "Stale Connection", subscriberTo("pod-1", "orders"))
 	s := SnapshotOf(Server{ID: "S", Now: noon, Vigil: true, Clients: []Client{lost, pod}})
-	if got := s.UnlistedSuccessors(); len(got) != 1 || len(NewSurvey(s, nil).faults) != 1 {
+	if got := s.Unlisted(); len(got) != 1 || len(NewSurvey(s, nil).faults) != 1 {
 		t.Errorf("%d unlisted successors, faults: %+v", len(got), NewSurvey(s, nil).faults)
 	}
 }

@@ -53,11 +53,19 @@ func TestPageGetsTheFaultsOfStreams(t *testing.T) {
 	}
 }
 
-func TestPageCompletesTheSubscriptionsOfSuccessors(t *testing.T) {
-	list := func(limit int) []Sub { return make([]Sub, limit) }
-	first, second := &doctor.Client{CID: 1, NumSubs: extraSubs}, &doctor.Client{CID: 2, NumSubs: someSubs + 1}
-	completeSubs([]*doctor.Client{first, second}, []*Conn{{CID: 1, SomeSubs: list}, {CID: 2, SomeSubs: list}})
-	if len(first.Subs) != extraSubs || len(second.Subs) != 0 {
-		t.Errorf("got %d and %d subscriptions, want only the first client's %d", len(first.Subs), len(second.Subs), extraSubs)
+func TestPageCompletesSubscriptionsUpToALimit(t *testing.T) {
+	clients := []*doctor.Client{{NumSubs: maxCompleted + 1}}
+	for i := range extraSubs/maxCompleted + 1 {
+		clients = append(clients, &doctor.Client{CID: uint64(i + 1), NumSubs: maxCompleted})
+	}
+	var conns []*Conn
+	for _, c := range clients {
+		conns = append(conns, &Conn{CID: c.CID, NumSubs: uint32(c.NumSubs), SomeSubs: func(limit int) []Sub { return make([]Sub, limit) }})
+	}
+	completeSubs(clients, conns)
+	for i, c := range clients {
+		if fits := i > 0 && i < len(clients)-1; fits != (len(c.Subs) == c.NumSubs) {
+			t.Errorf("client %d has %d of %d subscriptions", i, len(c.Subs), c.NumSubs)
+		}
 	}
 }
