@@ -12,7 +12,7 @@ import (
 func streamDetail(s *stream) service.StreamDetail {
 	info := s.infoWithoutConfig()
 	capacity := service.CapacitySettings{Storage: s.config.Storage, Retention: s.config.Retention, Discard: s.config.Discard,
-		MaxMessages: s.config.MaxMsgs, MaxBytes: s.config.MaxBytes, MaxPerSubject: s.config.MaxMsgsPerSubject, Sealed: s.config.Sealed}
+		MaxMessages: s.config.MaxMsgs, MaxBytes: s.config.MaxBytes, MaxPerSubject: s.config.MaxMsgsPerSubject, Sealed: s.config.Sealed, MaxAge: s.config.MaxAge}
 	routing := api.StreamConfig{Subjects: s.config.Subjects, SubjectTransform: s.config.SubjectTransform, Republish: s.config.Republish,
 		Mirror: s.config.Mirror, Sources: s.config.Sources}
 	return service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(),
@@ -24,7 +24,7 @@ func consumerDetail(c *streamConsumer, stream *service.StreamDetail) service.Con
 	info := c.infoWithoutConfig()
 	info.Cluster = stream.Cluster
 	info.Delivery = service.DeliverySettings{Subject: c.Config.DeliverSubject, MaxAckPending: c.Config.MaxAckPending,
-		Durable: c.Config.Durable, AckPolicy: c.Config.AckPolicy, MaxDeliver: c.Config.MaxDeliver,
+		Durable: c.Config.Durable, AckPolicy: c.Config.AckPolicy, MaxDeliver: c.Config.MaxDeliver, IsInMemory: c.Config.MemoryStorage,
 		AckWait: c.Config.AckWait, Backoff: c.Config.BackOff, PriorityPolicy: c.Config.PriorityPolicy,
 		Filter: c.Config.FilterSubject, Filters: c.Config.FilterSubjects}
 	return info

@@ -44,6 +44,8 @@ func TestStreamLimits(t *testing.T) {
 		{`"discard":"new","max_msgs":10,"max_msgs_per_subject":1`, "", Warning, "may refuse"},
 		{`"discard":"new","max_bytes":1000`, "", Critical, "max_bytes"},
 		{`"discard":"new","max_bytes":1099`, "", Warning, "max_bytes"},
+		{`"discard":"new","max_bytes":1099,"retention":"workqueue"`, "", Critical, "refuses"},
+		{`"retention":"workqueue"`, `"storage":1000,"limits":{"max_storage":1099}`, Critical, "refuses"},
 		{`"sealed":true`, "", Critical, "sealed"},
 		{`"storage":"memory"`, `"storage":1000,"limits":{"max_storage":1000}`, Note, "no problem"},
 		{`"storage":"memory"`, `"memory":1000,"limits":{"max_memory":1000}`, Critical, "its account"},

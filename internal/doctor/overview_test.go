@@ -92,7 +92,7 @@ func TestOverviewOfASilentClient(t *testing.T) {
 			client.Unanswered, client.Active = 50_000, noon.Add(-time.Minute)
 		})
 		o := NewSurvey(snapshot, nil).Overview("", 1)
-		if o.Clients[0].State != c.state || o.Status != c.status || len(o.Unseen) > 0 {
+		if o.Clients[0].State != c.state || o.Status != c.status || len(o.Unseen) > unseenByEveryPage {
 			t.Errorf("%s: %s, %v, unseen %q; want %s, %v", name, o.Clients[0].State, o.Status, o.Unseen, c.state, c.status)
 		}
 	}
@@ -103,7 +103,7 @@ func TestOverviewOfAPublisherWithoutPings(t *testing.T) {
 	for silence, want := range map[time.Duration]string{10 * time.Second: alive, time.Minute: quiet} {
 		snapshot := manyClients(noon, 1, func(_ int, c *Client) { c.Subs, c.Active = nil, noon.Add(-silence) })
 		o := NewSurvey(snapshot, nil).Overview("", 1)
-		if o.Clients[0].State != want || o.Status != Note || len(o.Unseen) > 0 {
+		if o.Clients[0].State != want || o.Status != Note || len(o.Unseen) > unseenByEveryPage {
 			t.Errorf("after %v: %s, %v, unseen %q; want %s and no fault", silence, o.Clients[0].State, o.Status, o.Unseen, want)
 		}
 	}

@@ -42,7 +42,7 @@ func (d *diagnosis) reportProbe() {
 		f.Remedy = startSubscriber
 	case p.Stream != "":
 		f.Text = "the probe message was stored in stream " + printable(p.Stream)
-		f.Remedy = "if a program did not get it, check its consumer: nats consumer report " + printable(p.Stream)
+		f.Remedy = "if a program did not get it, check its consumer"
 	case p.Replies > 0:
 		f.Text = fmt.Sprintf("the probe message was answered; replies: %d", p.Replies)
 	default:

@@ -69,6 +69,8 @@ type Finding struct {
 	Text   string      `json:"text"`
 	Remedy string      `json:"remedy,omitempty"`
 	Client *Subscriber `json:"client,omitempty"` // the client that the finding is about
+
+	isPaused bool // the finding is about a paused consumer
 }
 
 // Kinds of findings.

@@ -179,6 +179,17 @@ func (d *diagnosis) checkSimilar() {
 	}
 }
 
+// checkSimilarFilters reports a consumer with a filter that nearly matches subject. title names the consumer.
+func (d *diagnosis) checkSimilarFilters(title string, filters []string, subject string) {
+	for _, filter := range filters {
+		if why := explainMiss(filter, subject); why != "" {
+			d.add(Finding{Kind: kindNear, Text: fmt.Sprintf("%s reads %s, not %s: %s", title, printable(filter), printable(subject), why),
+				Remedy: "if it should get these messages, correct its filter or the subject of the publishers"})
+			return
+		}
+	}
+}
+
 // isInternal reports whether a subject belongs to NATS itself, such as $JS.API, or is an inbox.
 func isInternal(pattern string) bool {
 	return strings.HasPrefix(pattern, "$") || strings.HasPrefix(pattern, "_")

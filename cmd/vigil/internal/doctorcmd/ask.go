@@ -42,6 +42,7 @@ func (src *sources) ask(ctx context.Context, m doctor.Message) (answers [][]byte
 		if err == nil {
 			reply.Data, err = decompress(reply.Header, reply.Data)
 		}
+		_, isForbidden := errors.AsType[*publisher.PermissionError](err)
 		switch {
 		case err == nil:
 		case errors.Is(err, publisher.ErrNoHeaders) && m.WantsGzip:
@@ -53,6 +54,8 @@ func (src *sources) ask(ctx context.Context, m doctor.Message) (answers [][]byte
 			return nil, errSeriesTooLong
 		case errors.Is(err, context.DeadlineExceeded), context.Cause(ctx) == context.DeadlineExceeded:
 			return nil, fmt.Errorf("no answer within %v", src.flags.timeout)
+		case isForbidden:
+			return nil, forbiddenError{errors.New(cli.Text(err))}
 		default:
 			return nil, errors.New(cli.Text(err))
 		}

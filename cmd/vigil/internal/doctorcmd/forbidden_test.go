@@ -1,0 +1,63 @@
+//go:build slow
+
+package doctorcmd
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/doctor"
+	"vigil/internal/testenv"
+)
+
+// violationCounter counts the forbidden requests to JetStream in a server's log.
+type violationCounter struct {
+	server.Logger
+	count atomic.Int32
+}
+
+func (v *violationCounter) Errorf(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); strings.Contains(text, "Publish Violation") && strings.Contains(text, "$JS.API") {
+		v.count.Add(1)
+	}
+}
+
+func (*violationCounter) Noticef(string, ...any) {}
+func (*violationCounter) Warnf(string, ...any)   {}
+
+func TestPageStreamsOfAnOrdinaryUser(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "n1", fmt.Sprintf("jetstream {store_dir: %q}", t.TempDir())+
+		accounts(`{user: core, password: p, permissions: {publish: {deny: "$JS.>"}}}`, "jetstream: enabled"))
+	var violations violationCounter
+	s.SetLogger(&violations, false, false)
+	js, err := login(t, s, "app").JetStream(nats.MaxWait(testenv.Patience))
+	testenv.Must(t, err)
+	for _, config := range []nats.StreamConfig{{Name: "orders"}, {Name: "copy", Mirror: &nats.StreamSource{Name: "elsewhere"}}} {
+		_, err = js.AddStream(&config)
+		testenv.Must(t, err)
+	}
+	refresh := func(src *sources) *doctor.Overview {
+		src.retrySilent()
+		snapshot, err := src.takeSnapshot(t.Context())
+		testenv.Must(t, err)
+		return doctor.NewSurvey(snapshot, nil).Overview("", 1)
+	}
+	if o := refresh(connectDoctor(t, "", as("app", s))); len(o.Streams) != 2 {
+		t.Errorf("got the streams %+v, want 2", o.Streams)
+	}
+	core := connectDoctor(t, "", as("core", s))
+	for range 3 {
+		if unseen := fmt.Sprint(refresh(core).Unseen); !strings.Contains(unseen, "the streams and consumers") {
+			t.Errorf("not seen: %s", unseen)
+		}
+	}
+	if n := violations.count.Load(); n != 1 {
+		t.Errorf("the server has logged %d violations, want 1", n)
+	}
+}
