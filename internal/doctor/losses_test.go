@@ -107,6 +107,7 @@ func TestReturnMustLastAMinute(t *testing.T) {
 	}{
 		{"a tool with its name", []Client{stale, lasting(200*s, 195*s, ended, billing)}, Critical, 0, 1},
 		{"the tool runs twice", []Client{stale, lasting(200*s, 195*s, ended, billing), lasting(100*s, 95*s, ended, billing)}, Critical, 0, 1},
+		{"the tool is killed, and runs again", []Client{stale, lasting(200*s, 195*s, "Read Error", billing), lasting(100*s, 95*s, ended, billing)}, Critical, 0, 1},
 		{"the tool, and then a new pod", []Client{stale, lasting(200*s, 195*s, ended, billing), pod}, Note, 1, 0},
 		{"it returns, and ends", []Client{stale, lasting(200*s, 100*s, ended, billing)}, Note, 1, 0},
 		{"it returns, and a tool runs", []Client{stale, lasting(200*s, 100*s, ended, billing), lasting(50*s, 45*s, ended, billing)}, Note, 1, 0},
