@@ -23,12 +23,13 @@ func overlapLiterally(a, b string) bool {
 	return false
 }
 
+var separated = strings.NewReplacer("-", ".", "_", ".", "/", ".", ":", ".")
+
 // explainMiss explains why pattern, the subject of a subscription, does not match subject although the
 // two are similar. It returns "" if they are not similar.
 //
 // Each case corrects one kind of mistake, and checks whether the corrected subscription would match.
 func explainMiss(pattern, subject string) string {
-	separated := strings.NewReplacer("-", ".", "_", ".", "/", ".", ":", ".")
 	switch prefix, isPrefix := strings.CutSuffix(pattern, ".>"); {
 	case overlapLiterally(strings.ToLower(pattern), strings.ToLower(subject)):
 		return "upper and lower case differ"
