@@ -116,6 +116,7 @@ func (f *doctorFlags) serve(cmd *cobra.Command, address string) error {
 	}
 	addAccounts := func(ctx context.Context, s *doctor.Snapshot) { s.QueryAccounts(ctx, "") }
 	board := status.New(takeSnapshot, addAccounts, "")
+	board.HidesRules = true                                          // the port has no login
 	if _, err := takeSnapshot(ctx); err != nil && ctx.Err() == nil { // the page shows the error, too, and tries again
 		f.PrintNote(time.Now(), "the servers do not answer yet: "+cli.Text(err))
 	}
