@@ -61,3 +61,17 @@ func TestPageStreamsOfAnOrdinaryUser(t *testing.T) {
 		t.Errorf("the server has logged %d violations, want 1", n)
 	}
 }
+
+// A subscriber to > would get the request for streams, and never answer it.
+func TestPageAsksForNoStreamsWithoutJetStream(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "n1", accounts(`{user: core, password: p}`, ""))
+	nc := login(t, s, "app")
+	testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync(">"))
+	testenv.Must(t, nc.FlushTimeout(testenv.Patience))
+	snapshot, err := connectDoctor(t, "", as("app", s)).takeSnapshot(t.Context())
+	testenv.Must(t, err)
+	if unseen := fmt.Sprint(snapshot.Unseen); strings.Contains(unseen, "the streams and consumers") {
+		t.Errorf("not seen: %s", unseen)
+	}
+}
