@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // An account can have more streams, and a stream more consumers, than a server sends in one answer.
@@ -66,4 +68,25 @@ func TestLongListOfClusterIsLeftOut(t *testing.T) {
 	if _, err := ownStreams(t.Context(), ask, 64<<10, "orders", "$G"); !errors.Is(err, errTooLarge) {
 		t.Errorf("got %v, want %v", err, errTooLarge)
 	}
+}
+
+// The page reports an outage after 4 s. The clock is simulated.
+func TestPageListsManyStreamsOfADistantServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const count, roundTrip = 300, 20 * time.Millisecond
+		ask := func(_ context.Context, m Message) ([][]byte, error) {
+			time.Sleep(roundTrip)
+			page := listPage{Total: 1, Consumers: []Consumer{{Name: "reader"}}}
+			if m.Subject == streamListAPI {
+				page = listPage{Total: count, Streams: make([]Stream, count)}
+			}
+			text, err := json.Marshal(page)
+			return [][]byte{text}, err
+		}
+		begun := time.Now()
+		streams, err := ownStreams(t.Context(), ask, 0, "", "A")
+		if took := time.Since(begun); err != nil || len(streams) != count || len(streams[count-1].Consumers) != 1 || took > 2*time.Second {
+			t.Errorf("got %d streams after %v, and the error %v", len(streams), took, err)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"vigil/internal/doctor"
 )
@@ -13,24 +14,25 @@ import (
 type forbiddenError struct{ error }
 
 // forbiddenRequests remembers the requests that the server has refused, because it logs a violation for each repetition.
-// Only one goroutine may use it at a time.
 type forbiddenRequests struct {
-	rules     string // the permissions with which they were refused
-	bySubject map[string]error
+	rules     string   // the permissions with which they were refused
+	bySubject sync.Map // the errors
 }
 
 // askOnce returns an Ask that repeats a refused request only after the user's permissions have changed. user may be nil.
+// Goroutines can use the Ask at the same time, but only one may call askOnce.
 func (f *forbiddenRequests) askOnce(ask doctor.Ask, user *doctor.User) doctor.Ask {
-	if rules := rulesText(permissionsOf(user).Publish); f.bySubject == nil || user != nil && rules != f.rules {
-		f.rules, f.bySubject = rules, make(map[string]error)
+	if rules := rulesText(permissionsOf(user).Publish); user != nil && rules != f.rules {
+		f.rules = rules
+		f.bySubject.Clear()
 	}
 	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
-		if err := f.bySubject[m.Subject]; err != nil {
-			return nil, err
+		if err, isKnown := f.bySubject.Load(m.Subject); isKnown {
+			return nil, err.(error)
 		}
 		answers, err := ask(ctx, m)
 		if _, isForbidden := errors.AsType[forbiddenError](err); isForbidden {
-			f.bySubject[m.Subject] = err
+			f.bySubject.Store(m.Subject, err)
 		}
 		return answers, err
 	}
