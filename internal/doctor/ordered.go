@@ -14,7 +14,7 @@ import (
 // This file finds the ordered consumers that a reader has left behind. A pull consumer stays for 5 minutes after its program has ended.
 
 // leftOverText is only a note, because a dead reader and one that has a new consumer look the same.
-const leftOverText = "has no reader: its program has ended, hangs or is cut off, or has replaced it after an outage or restart"
+const leftOverText = "has no reader that asks for messages: its program has ended, is slow or is cut off, or has replaced it after an outage or restart"
 
 // maxDeployOverlap is how long an old program may still read after its successor has started.
 const maxDeployOverlap = 2 * time.Minute
