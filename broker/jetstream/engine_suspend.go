@@ -19,7 +19,7 @@ import (
 // Publishers get cause without its path.
 func (e *engine) suspend(out []byte, cause error) {
 	e.suspended = suspension{streams: make(map[string]*stream), err: errStoreFailed(cause)}
-	e.out.Data, e.longAnswers = nil, nil
+	e.out.Data, e.out.Long = nil, nil
 	e.subs.streamsChanged()
 	for name, s := range e.streams {
 		if s.config.Storage == api.StorageMemory {
