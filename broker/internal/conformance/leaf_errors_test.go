@@ -3,9 +3,13 @@
 package conformance
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -85,5 +89,23 @@ func TestLeafNodeGetsAnErrorForBadInput(t *testing.T) {
 		leaf.write(input)
 		leaf.linesUntil(t, want)
 		_ = leaf.Conn.Close()
+	}
+}
+
+// A leaf node reads the hub's limit only in the handshake, so it must reconnect.
+func TestLeafNodeGetsAReloadedMaxPayload(t *testing.T) {
+	cfg := hubConfig(t, "max_payload: 1000", "")
+	hub, _ := startLeaf(t, cfg)
+	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`)
+	leaf.write("PING\r\n")
+	leaf.linesUntil(t, "PONG")
+	cfg.MaxPayload = 2000
+	testenv.Must(t, hub.Reload(cfg))
+	testenv.Must(t, leaf.Conn.SetDeadline(time.Now().Add(patience)))
+	if _, err := io.Copy(io.Discard, leaf.Conn); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal("the leaf node keeps the old limit")
+	}
+	if _, info := dialLeafPort(t, hub.LeafAddr().String(), `"name":"edge"`); !strings.Contains(info, `"max_payload":2000`) {
+		t.Errorf("the next connection gets %s", info)
 	}
 }
