@@ -74,8 +74,9 @@ func TestCommandLine(t *testing.T) {
 	}
 	started := "vigil: no login configured: every user of this machine can publish and subscribe\n" +
 		"vigil: Listening for client connections on 127.0.0.1:" + port(url) + "\nvigil: Server is ready\n"
-	if told := broker.Err.String(); told != started {
-		t.Errorf("vigil broker said on standard error: %s", told)
+	version, rest, _ := strings.Cut(broker.Err.String(), "\n")
+	if !strings.HasPrefix(version, "vigil: version ") || rest != started+"vigil: the broker has stopped\n" {
+		t.Errorf("vigil broker said on standard error: %s", broker.Err.String())
 	}
 }
 

@@ -194,7 +194,7 @@ func testLoginsAndCertificate(s *system) {
 	p := s.open()
 	p.awaitText("#facts", `A certificate expires in \d`)
 	if s.kind == vigilBroker { // nats-server does not report these
-		p.awaitText("#facts", `Refused logins.* since the start: 1\.`, `Free disk space for streams: [\d.]+ [MGT]iB`)
+		p.awaitText("#facts", `Vigil's version: \S`, `Refused logins.* since the start: 1\.`, `Free disk space for streams: [\d.]+ [MGT]iB`)
 	}
 	p.picture("facts")
 }

@@ -14,6 +14,8 @@ type Statistics struct {
 	InBytes     int64     `json:"in_bytes"`
 	OutBytes    int64     `json:"out_bytes"`
 	CertExpires time.Time `json:"tls_cert_not_after,omitzero"`
+
+	VigilVersion string `json:"vigil_version,omitempty"` // "" for nats-server
 }
 
 // Rate is the traffic per second of all servers at one time.

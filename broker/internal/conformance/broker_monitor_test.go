@@ -31,6 +31,8 @@ type varzPage struct {
 	OutClientBytes       int64                                              `json:"out_client_bytes"`
 	StaleConnections     int64                                              `json:"stale_connections"`
 	StaleConnectionStats *struct{ Clients, Routes, Gateways, Leafs uint64 } `json:"stale_connection_stats"`
+
+	VigilVersion string `json:"vigil_version"` // the only field that nats-server does not have
 }
 
 // into decodes an answer into v. The test fails if the answer has a field that v does not have.

@@ -91,11 +91,12 @@ func runBroker(t *testing.T, args ...string) *brokerProcess {
 }
 
 // wantStopped waits until the broker exits. It fails the test unless the exit status is 0 and
-// standard error has only printed and the lines of every start.
+// standard error has only printed and the lines of every start and stop.
 func (r *brokerProcess) wantStopped(t *testing.T, printed string) {
 	t.Helper()
-	printed += "vigil: no login configured: every user of this machine can publish and subscribe\n" +
-		"vigil: Listening for client connections on " + strings.TrimPrefix(r.url, "nats://") + "\nvigil: Server is ready\n"
+	version := testenv.MustGet[[]byte](t)(exec.Command(program(t), "--version").Output())
+	printed = strings.Replace(string(version), "vigil", "vigil:", 1) + printed + "vigil: no login configured: every user of this machine can publish and subscribe\n" +
+		"vigil: Listening for client connections on " + strings.TrimPrefix(r.url, "nats://") + "\nvigil: Server is ready\nvigil: the broker has stopped\n"
 	if err := r.cmd.Wait(); err != nil || r.errors.String() != printed {
 		t.Errorf("exited with %v, printed %q, want %q", err, r.errors.String(), printed)
 	}

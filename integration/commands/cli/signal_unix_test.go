@@ -44,6 +44,14 @@ func TestBrokerLameDuck(t *testing.T) {
 	r.wantStopped(t, "")
 }
 
+// Without clients, lame duck mode ends at once.
+func TestBrokerLogsItsStopAfterLameDuckMode(t *testing.T) {
+	t.Parallel()
+	r := runBroker(t, "-p", "-1")
+	testenv.Must(t, r.cmd.Process.Signal(syscall.SIGUSR2))
+	r.wantStopped(t, "")
+}
+
 // SIGTERM waits for a subscriber's backlog, also in lame duck mode.
 func TestBrokerStopsWithABacklog(t *testing.T) {
 	t.Parallel()
