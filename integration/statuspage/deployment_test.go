@@ -171,3 +171,13 @@ func TestRollingDeploymentStaysGreen(t *testing.T) {
 		})
 	}
 }
+
+func TestDoctorShowsVigilsVersion(t *testing.T) {
+	t.Parallel()
+	s := &system{t: t, kind: vigilBroker}
+	s.start(settings{})
+	s.startDoctor("--monitor", s.page)
+	if servers := s.overviewAfter(time.Now(), "").Servers; len(servers) != 1 || servers[0].VigilVersion == "" {
+		t.Errorf("the servers are %+v", servers)
+	}
+}
