@@ -101,29 +101,36 @@ func TestAbandonedReads(t *testing.T) {
 	}
 }
 
-// Reads that cannot wait any longer are refused if their answers would fill the memory.
+// askForLargeValues returns an engine in which most of these gets wait.
+func askForLargeValues(t *testing.T, requests int) *engine {
+	r := newEngineWithLargeValues(t)
+	for range requests / 2 {
+		r.handleAndClear(opOf("DIRECT.GET.S", `{"seq":1}`))
+		r.handleAndClear(opOf("STREAM.MSG.GET.S", `{"seq":1}`))
+	}
+	return r.engine
+}
+
+// An upload behind waiting gets must pause the input. It must neither fail those gets, nor fill the memory with their answers.
+func TestFullQueueRefusesNoRead(t *testing.T) {
+	e := askForLargeValues(t, 100)
+	e.streams["S"].queue.Wait(tasks.Task{Size: 65 << 20, Step: tasks.Once(func() {})})
+	e.scheduler.Relieve()
+	if n := e.out.Len(); n > 8*output.Enough || !e.scheduler.IsFull() {
+		t.Errorf("%d bytes of output; full: %t", n, e.scheduler.IsFull())
+	}
+}
+
+// At a stop, reads cannot wait any longer. They are refused if their answers would fill the memory.
 func TestForcedReadsAreRefused(t *testing.T) {
 	const requests = 100
-	for name, force := range map[string]func(*engine){
-		"stop": (*engine).stop,
-		"too much input": func(e *engine) {
-			e.streams["S"].queue.Wait(tasks.Task{Size: 65 << 20, Step: tasks.Once(func() {})})
-			e.scheduler.Relieve()
-		},
-	} {
-		r := newEngineWithLargeValues(t)
-		for range requests / 2 {
-			r.handleAndClear(opOf("DIRECT.GET.S", `{"seq":1}`))
-			r.handleAndClear(opOf("STREAM.MSG.GET.S", `{"seq":1}`))
-		}
-		force(r.engine)
-		out := &r.engine.out
-		refusesBoth := bytes.Contains(out.Data, []byte("429 Too Many Requests")) && bytes.Contains(out.Data, []byte(`"err_code":10167`))
-		if n := out.Len(); n > 80*output.Enough || !refusesBoth {
-			t.Errorf("%s: %d bytes of output, refusals: %v", name, n, refusesBoth)
-		}
-		if answers := bytes.Count(out.Data, []byte("MSG api ")); answers != requests {
-			t.Errorf("%s: %d answers, want %d", name, answers, requests)
-		}
+	e := askForLargeValues(t, requests)
+	e.stop()
+	refusesBoth := bytes.Contains(e.out.Data, []byte("429 Too Many Requests")) && bytes.Contains(e.out.Data, []byte(`"err_code":10167`))
+	if n := e.out.Len(); n > 80*output.Enough || !refusesBoth {
+		t.Errorf("%d bytes of output, refusals: %v", n, refusesBoth)
+	}
+	if answers := bytes.Count(e.out.Data, []byte("MSG api ")); answers != requests {
+		t.Errorf("%d answers, want %d", answers, requests)
 	}
 }
