@@ -4,7 +4,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"sync/atomic"
-	"uuid"
+
+	"github.com/google/uuid"
 
 	"vigil/internal/client"
 	"vigil/internal/wire"
@@ -31,7 +32,7 @@ const (
 )
 
 func (i *ids) init() {
-	id := uuid.NewV4()
+	id := uuid.New()
 	id[6] = id[6]&0x0f | 0x80                 // version 8
 	binary.BigEndian.PutUint64(id[8:], 1<<63) // the variant of a UUID, and zeros
 	i.count.Store(uint64(binary.BigEndian.Uint32(id[:])) << 32)

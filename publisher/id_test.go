@@ -3,7 +3,8 @@ package publisher
 import (
 	"strings"
 	"testing"
-	"uuid"
+
+	"github.com/google/uuid"
 
 	"vigil/internal/wire"
 )
@@ -36,7 +37,7 @@ func TestIDs(t *testing.T) {
 		id := header.Get(idHeader)
 		read, err := uuid.Parse(id)
 		switch {
-		case err != nil || read.String() != id || read[6]>>4 != 8 || read[8]>>6 != 0b10: // the version and the variant
+		case err != nil || read.String() != id || read.Version() != 8 || read.Variant() != uuid.RFC4122:
 			t.Fatalf("%q is no UUID of version 8: %v", id, err)
 		case !strings.HasSuffix(id[:lowOffset], "-8000-0000"):
 			t.Fatalf("%s lacks the fixed digits", id)

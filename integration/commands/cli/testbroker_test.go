@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"uuid"
 
+	"github.com/google/uuid"
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testenv"

@@ -11,7 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"uuid"
+
+	"github.com/google/uuid"
 
 	"vigil/cmd/vigil-lab/internal/experiments"
 	"vigil/internal/lab"

@@ -8,7 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"uuid"
+
+	"github.com/google/uuid"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -116,7 +117,7 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		return nil, err
 	}
 	var all []Result
-	id := uuid.New().String()
+	id := uuid.NewString()
 	for k, broker := range lab.Brokers() {
 		members := slices.Concat(stages[2*k].Members, stages[2*k+1].Members)
 		for _, c := range clientsOf(broker) {

@@ -18,7 +18,8 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"uuid"
+
+	"github.com/google/uuid"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -338,7 +339,7 @@ func (m Matrix) Run(ctx context.Context) (found Findings, err error) {
 		return Findings{}, fmt.Errorf("lab: matrix: %w", d.fatalErr)
 	}
 	d.found.sort()
-	id := uuid.New().String()
+	id := uuid.NewString()
 	for k := range d.found.Cells {
 		d.found.Cells[k].RunID = id
 	}
