@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"go/parser"
 	"go/token"
@@ -10,8 +9,8 @@ import (
 	"strings"
 )
 
-// The oldest releases with which the guard works. This nats.go needs this Go.
-const oldestGo, oldestNATS = "1.23.0", "v1.44.0"
+// The oldest releases with which the guard works. The small module exists so that a program can keep an old nats.go.
+const oldestGo, oldestNATS = "1.27.0", "v1.44.0"
 
 // guardModule returns the files of a module that has only the guard, package health, and the packages that they import, without tests.
 // Their texts still have the module path oldPath.
@@ -19,7 +18,6 @@ func guardModule(all []file, oldPath string) ([]file, error) {
 	files := []file{
 		{"go.mod", 0o644, fmt.Appendf(nil, "module %s\n\ngo %s\n\nrequire github.com/nats-io/nats.go %s\n", oldPath, oldestGo, oldestNATS)},
 		{"README.md", 0o644, fmt.Appendf(nil, guardReadme, oldPath, oldestGo, oldestNATS)},
-		{"internal/errors/errors.go", 0o644, []byte(errorsPackage)},
 	}
 	if i := slices.IndexFunc(all, func(f file) bool { return f.name == "LICENSE" }); i >= 0 {
 		files = append(files, all[i])
@@ -40,37 +38,11 @@ func guardModule(all []file, oldPath string) ([]file, error) {
 					packages = append(packages, dir)
 				}
 			}
-			if bytes.Contains(f.text, []byte("errors.AsType")) {
-				f.text = bytes.Replace(f.text, []byte(`"errors"`), []byte(`"`+oldPath+`/internal/errors"`), 1)
-			}
 			files = append(files, f)
 		}
 	}
 	return files, nil
 }
-
-// errorsPackage replaces package errors in the files that call errors.AsType.
-const errorsPackage = `// Package errors is the standard package errors with AsType, which Go has only since 1.26.
-package errors
-
-import "errors"
-
-// These are the same as in the standard package.
-var (
-	As             = errors.As
-	Is             = errors.Is
-	Join           = errors.Join
-	New            = errors.New
-	Unwrap         = errors.Unwrap
-	ErrUnsupported = errors.ErrUnsupported
-)
-
-// AsType returns the first error in err's tree that has the type E.
-func AsType[E error](err error) (found E, ok bool) {
-	ok = errors.As(err, &found)
-	return found, ok
-}
-`
 
 const guardReadme = `# The guard for nats.go
 
