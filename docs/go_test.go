@@ -122,9 +122,10 @@ func returnFailed() error {
 func TestGoPageInOrder(t *testing.T) {
 	t.Parallel()
 	shown := blocks(readFile(t, workerPage), "go", "sh")
-	cache := blockWith(t, workerPage, "type cache struct") // see cache_test.go
-	storeFaster := blockWith(t, workerPage, "StoreAsync")  // see storefaster_test.go
-	shown = slices.DeleteFunc(shown, func(block string) bool { return block == cache || block == storeFaster })
+	cache := blockWith(t, workerPage, "type cache struct")  // see cache_test.go
+	storeFaster := blockWith(t, workerPage, "StoreAsync")   // see storefaster_test.go
+	rollout := blockWith(t, workerPage, "ErrStreamDiffers") // see rollout_test.go
+	shown = slices.DeleteFunc(shown, func(block string) bool { return block == cache || block == storeFaster || block == rollout })
 	if len(shown) != 13 {
 		t.Fatalf("%s has %d further blocks, but this test follows 13", workerPage, len(shown))
 	}
