@@ -136,8 +136,11 @@ func (p *printer) write(m *subscriber.Msg) error {
 	return nil
 }
 
-// printDetails prints the reply subject, the status and the headers of a message.
+// printDetails prints the time of a stored message, and the reply subject, the status and the headers.
 func (p *printer) printDetails(m *subscriber.Msg) {
+	if at := m.StoredAt(); !at.IsZero() {
+		p.line("    stored at: " + at.Format(time.DateOnly+" "+output.Clock))
+	}
 	if m.Reply != "" {
 		p.line("    reply to: " + m.Reply)
 	}
