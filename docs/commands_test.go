@@ -81,7 +81,7 @@ func checkCommand(t *testing.T, page, line string, help helpTexts, command strin
 	}
 	for _, arg := range args {
 		f := flag.FindStringSubmatch(arg)
-		if f != nil && f[1] != "--help" && !regexp.MustCompile(`(?m)^ +(-\w, )?`+f[1]+`[ ,[\n]`).MatchString(help.of(t, command)) {
+		if f != nil && f[1] != "--help" && !regexp.MustCompile(`(?m)^ +(-\w, )?`+f[1]+`[ ,\n]`).MatchString(help.of(t, command)) {
 			t.Errorf("%s: %s: %s has no %s", page, line, command, f[1])
 		}
 	}

@@ -172,6 +172,7 @@ func Run(root *cobra.Command) int {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(flagError)
 	explainArgs(root)
+	showPlainSwitches(root)
 	started := false // whether the command runs; all earlier errors are in the command line
 	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
 	cmd, err := root.ExecuteContextC(ctx)
