@@ -117,7 +117,8 @@ func checkRPM(t *testing.T, dist shell) {
 	}
 	files := dist.run(t, "rpm", "--query", "--list", "--package", dist.one(t, "vigil-0.1.0-*.rpm"))
 	for _, want := range []string{"/usr/bin/vigil\n", "/usr/bin/vigil-lab\n", "/usr/lib/systemd/system/vigil.service\n",
-		"/usr/lib/systemd/system/vigil-proxy.service\n", "/etc/default/vigil-proxy\n", "/usr/share/man/man1/vigil.1\n"} {
+		"/usr/lib/systemd/system/vigil-proxy.service\n", "/etc/default/vigil-proxy\n", "/usr/share/man/man1/vigil.1\n",
+		"/usr/share/doc/vigil/CHANGELOG.md\n", "/usr/share/doc/vigil/docs/go.md\n"} {
 		if !strings.Contains(files, want) {
 			t.Errorf("it lacks %s:\n%s", want, files)
 		}
