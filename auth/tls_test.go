@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"strings"
@@ -176,9 +177,7 @@ func TestTLSFilesHoweverSaved(t *testing.T) {
 		"DER":                  func(text string) string { block, _ := pem.Decode([]byte(text)); return string(block.Bytes) },
 		"with a text in front": func(text string) string { return "subject=x\n" + text },
 	}
-	for name, save := range saved {
-		encodings[name] = save
-	}
+	maps.Copy(encodings, saved)
 	for name, save := range encodings {
 		cfg, err := TLS(TLSFiles{CAs: []string{write(t, save(caText))}, Cert: write(t, save(cert)), Key: write(t, save(key))})
 		if err == nil {

@@ -25,12 +25,10 @@ func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{})
 	defer search.stop()
 	paused := lc.raw.path.get().PausedWait(lc.pausedWait)
 	wait := stale.PeerWait{
-		Replacement: failover.Replacement{
-			Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince,
-			MaxPause: cmp.Or(lc.pausedWait, failover.DefaultPausedWait), IsPauseSet: paused.IsSet,
-			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
-		},
-		Began: time.Now(), DetectionTime: lc.detectionTime, ClosesInCut: lc.info.isVigil(),
+		Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince,
+		MaxPause: cmp.Or(lc.pausedWait, failover.DefaultPausedWait), IsPauseSet: paused.IsSet,
+		Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
+		Began:        time.Now(), DetectionTime: lc.detectionTime, ClosesInCut: lc.info.isVigil(),
 	}
 	needsDial := !lc.isLeafNode && paused.Length > 0 && !lc.TCP().Known // a leaf node has no port for its hub
 	if needsDial {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
@@ -55,7 +54,7 @@ func TestCloseCountsWithoutASocket(t *testing.T) {
 	} {
 		runInVirtualTime(t, name, func(t *testing.T) {
 			network := new(memoryNetwork)
-			b := network.start(t, natstest.Config{Config: brokertest.Config{TLS: tt.hasTLS}})
+			b := network.start(t, natstest.Config{TLS: tt.hasTLS})
 			options := []nats.Option{nats.SetCustomDialer(network)}
 			if tt.isOpaque {
 				options[0] = nats.SetCustomDialer(opaqueDialer{network})

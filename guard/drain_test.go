@@ -45,7 +45,7 @@ func TestLostWhileDraining(t *testing.T) {
 	} {
 		runInVirtualTime(t, name, func(t *testing.T) {
 			network := new(memoryNetwork)
-			s := network.start(t, natstest.Config{Config: brokertest.Config{TLS: tc.tls}})
+			s := network.start(t, natstest.Config{TLS: tc.tls})
 			tc.run(t, s.Broker, s.URL(), nats.SetCustomDialer(network))
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -161,8 +162,8 @@ func receive[T any](t testing.TB, c <-chan T, what string) (value T) {
 func test(body func(t testing.TB)) {
 	e := &example{}
 	defer func() {
-		for k := len(e.cleanups) - 1; k >= 0; k-- {
-			e.cleanups[k]()
+		for _, v := range slices.Backward(e.cleanups) {
+			v()
 		}
 	}()
 	body(e)

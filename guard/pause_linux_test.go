@@ -9,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"golang.org/x/sys/unix"
 
-	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
@@ -59,7 +58,7 @@ func TestSetPausedWaitKeepsTheOnlyServer(t *testing.T) {
 	for name, hasTLS := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := startBroker(t, natstest.Config{Config: brokertest.Config{TLS: hasTLS}})
+			b := startBroker(t, natstest.Config{TLS: hasTLS})
 			var dials dialLog
 			options := []nats.Option{nats.SetCustomDialer(&dials)}
 			if hasTLS {

@@ -16,7 +16,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
@@ -43,7 +42,7 @@ func TestRepeatThroughFaults(t *testing.T) {
 	cfg := guard.Config{Heartbeat: quick, PausedWait: -1}
 	t.Run("TLS", func(t *testing.T) {
 		t.Parallel()
-		b, roots := startCluster(t, 2, natstest.Config{Config: brokertest.Config{TLS: true}}), x509.NewCertPool()
+		b, roots := startCluster(t, 2, natstest.Config{TLS: true}), x509.NewCertPool()
 		roots.AddCert(b[0].CA())
 		roots.AddCert(b[1].CA())
 		nc, _ := connectWith(t, b[0].URL()+","+b[1].URL(), cfg, nats.DontRandomize(), nats.Secure(&tls.Config{RootCAs: roots}))

@@ -31,7 +31,7 @@ type poolCopy struct {
 
 // server describes the connected server.
 func (l *poolCopy) server() lines.Server {
-	return lines.Server{ServerID: liveness.ServerID{ID: l.id}, Cluster: l.cluster}
+	return lines.Server{ID: l.id, Cluster: l.cluster}
 }
 
 // learnServers copies the list of servers from nats.go. If a write is blocked, it waits until the
@@ -214,7 +214,7 @@ func (g *guard) preferOtherServer() {
 	inUse, err := url.Parse(g.known.inUse)
 	var next *candidate
 	for _, s := range g.known.Servers {
-		next = &candidate{Target: search.Target{URL: s}}
+		next = &candidate{URL: s}
 		if err != nil || s.Host != inUse.Host {
 			break
 		}

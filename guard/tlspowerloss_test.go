@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/internal/testenv"
@@ -20,7 +19,7 @@ import (
 func TestPowerLossWithTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const held = 20
-		b, dialer := startInMemory(t, natstest.Config{Config: brokertest.Config{TLS: true}})
+		b, dialer := startInMemory(t, natstest.Config{TLS: true})
 		roots := x509.NewCertPool()
 		roots.AddCert(b.CA())
 		nc, r := connect(t, b.URL(), dialer, nats.Secure(&tls.Config{RootCAs: roots}))

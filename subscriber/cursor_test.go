@@ -69,7 +69,7 @@ func TestCursorAcceptsEachMessageOnce(t *testing.T) {
 		for range rng.IntN(4) {
 			s.add(-1) // before we began
 		}
-		c := cursor{coverage: coverage{isWhole: true}}
+		c := cursor{isWhole: true}
 		taken, lastTaken := 0, -1
 		uncounted := false
 		for round := range 12 {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"strconv"
@@ -140,9 +141,7 @@ func (s *streaming) api(t testing.TB, to string, request any) map[string]any {
 func (s *streaming) add(t testing.TB, name string, more map[string]any, subjects ...string) {
 	t.Helper()
 	config := map[string]any{"name": name, "subjects": subjects, "storage": "file", "retention": "limits"}
-	for k, v := range more {
-		config[k] = v
-	}
+	maps.Copy(config, more)
 	s.api(t, "STREAM.CREATE."+name, config)
 }
 

@@ -35,7 +35,7 @@ func (e *engine) accountInfo(*api.Request) (any, *api.Error) {
 
 // info returns how much the streams of the account use, and their limits.
 func (e *engine) info() api.AccountInfo {
-	info := api.AccountInfo{Head: api.NewHead("account_info"), TierInfo: api.TierInfo{Limits: e.account.limits()},
+	info := api.AccountInfo{Head: api.NewHead("account_info"), Limits: e.account.limits(),
 		Domain: e.domain, API: api.Stats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
 	e.meter.Add(len(e.streams))
 	for _, s := range e.streams {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -385,9 +386,9 @@ func (r *rig) kinds() string {
 func (r *rig) last(kind connection.EventKind) connection.Event {
 	r.t.Helper()
 	all := r.all()
-	for i := len(all) - 1; i >= 0; i-- {
-		if all[i].Kind == kind {
-			return all[i]
+	for _, a := range slices.Backward(all) {
+		if a.Kind == kind {
+			return a
 		}
 	}
 	r.t.Fatalf("no event %v among: %s", kind, r.kinds())

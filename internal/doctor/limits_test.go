@@ -11,8 +11,8 @@ import (
 func TestNoRemedyRemovesJobs(t *testing.T) {
 	full := quota{used: 2, limit: 1}
 	for _, s := range []streamSpace{
-		{streamLimits: streamLimits{MaxMessages: 1}},
-		{streamLimits: streamLimits{MaxBytes: 1}},
+		{MaxMessages: 1},
+		{MaxBytes: 1},
 		{server: full},
 		{account: full},
 	} {

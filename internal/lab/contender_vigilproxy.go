@@ -69,7 +69,7 @@ func RunVigilProxy(addrs string, stdout, stderr io.Writer) error {
 	}
 	meter := NewPauseMeter()
 	defer meter.Close()
-	events := &vigilProxyEvents{JoinConfig: JoinConfig{Report: NewReporter(stderr, meter).Report}, notes: stderr}
+	events := &vigilProxyEvents{Report: NewReporter(stderr, meter).Report, notes: stderr}
 	servers := "nats://" + strings.ReplaceAll(addrs, ",", ",nats://")
 	p, err := proxy.Listen(proxy.Config{Servers: servers, Listen: "127.0.0.1:0", TLS: tlsConfig, OnEvent: events.handle})
 	if err != nil {

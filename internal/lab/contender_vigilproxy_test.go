@@ -14,8 +14,8 @@ import (
 // If the client reconnects although the proxy has reported no loss, the lab counts a loss.
 func TestVigilProxyHidesNoReconnect(t *testing.T) {
 	var got []EventKind
-	v := vigilProxyEvents{JoinConfig: JoinConfig{Report: func(e Event) { got = append(got, e.Kind) }}, notes: io.Discard}
-	connected := proxy.Event{Event: connection.Event{Kind: connection.EventConnected}}
+	v := vigilProxyEvents{Report: func(e Event) { got = append(got, e.Kind) }, notes: io.Discard}
+	connected := proxy.Event{Kind: connection.EventConnected}
 	for _, e := range []proxy.Event{{Note: "a server answers"}, connected, {Note: "the client has closed its connection"}, connected} {
 		v.handle(e)
 	}

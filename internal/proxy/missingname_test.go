@@ -64,7 +64,7 @@ func TestRecheckNeedsNoName(t *testing.T) {
 	u := &url.URL{Scheme: "nats", Host: "no..name:4222"}
 	d := testenv.MustGet[*dialer](t)(newDialer(Config{Servers: u.String()}, newStatus()))
 	defer d.servers.resolver.Close()
-	a := search.Attempt{Target: search.Target{URL: u, Address: l.Addr().String()}, Connected: func() {}}
+	a := search.Attempt{URL: u, Address: l.Addr().String(), Connected: func() {}}
 	own := testenv.MustGet[*server](t)(d.connect(t.Context(), a))
 	defer own.Close()
 	_, ended := d.servers.resolver.LookUp(t.Context(), a.URL.Host)

@@ -60,7 +60,7 @@ func TestFile(t *testing.T) {
 	cert, key := ca.Write(ca.Issue("nats.example.com"))
 	conf := strings.NewReplacer("CERT", cert, "KEY", key, "REFUSING", testenv.RefusingURL(t)).Replace(production)
 	write(t, file, conf)
-	b := natstest.Start(t, natstest.Config{File: file, Config: brokertest.Config{User: "bob", Password: "secret"}})
+	b := natstest.Start(t, natstest.Config{File: file, User: "bob", Password: "secret"})
 	s := natstest.Server(t, b)
 	if s.ClusterAddr() != nil || s.MonitorAddr() != nil || s.NumLeafNodes() != 0 || !s.JetStreamEnabled() {
 		t.Errorf("cluster %v, monitor %v, leaf nodes %d, JetStream %t", s.ClusterAddr(), s.MonitorAddr(), s.NumLeafNodes(), s.JetStreamEnabled())

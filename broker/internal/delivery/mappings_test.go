@@ -31,7 +31,7 @@ func TestSubjectMappings(t *testing.T) {
 			mapped, _ := mappings.apply(&buf, []byte(published))
 			got[string(mapped)] = true
 		}
-		for _, s := range strings.Split(want, " ") {
+		for s := range strings.SplitSeq(want, " ") {
 			if !got[s] || len(got) != 1+strings.Count(want, " ") {
 				t.Errorf("%s becomes %v, want %q", published, got, want)
 			}

@@ -42,7 +42,7 @@ func TestPageGetsTheFaultsOfStreams(t *testing.T) {
 		"from stream O":          {Mirror: &failing},
 		"stream not found":       {Sources: []service.SourceInfo{{Name: "A"}, failing}},
 	} {
-		account := service.AccountReport{StreamUsage: service.StreamUsage{Memory: 100, ReservedMemory: 100}, Streams: []service.StreamDetail{stream}}
+		account := service.AccountReport{Memory: 100, ReservedMemory: 100, Streams: []service.StreamDetail{stream}}
 		m := &Monitor{source: oneAccount{report: account}}
 		var server doctor.Server
 		m.addStreams(&server)

@@ -19,8 +19,8 @@ func randomize(v reflect.Value, r *rand.Rand) {
 	case t == reflect.TypeFor[any]():
 		v.Set(reflect.ValueOf([]any{nil, "<\u2028\n", netip.IPv6Loopback(), json.RawMessage("[ 1 ]"), &Cluster{}}[:r.Intn(6)]))
 	case t.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			randomize(v.Field(i), r)
+		for _, field := range v.Fields() {
+			randomize(field, r)
 		}
 	case t.Kind() == reflect.Pointer:
 		v.Set(reflect.New(t.Elem()))

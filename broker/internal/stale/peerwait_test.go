@@ -46,9 +46,8 @@ func TestPeerWait(t *testing.T) {
 func TestFailedDialEndsTheWaitForAHub(t *testing.T) {
 	now := time.Unix(100, 0)
 	for name, answered := range map[string]time.Time{"the only hub": {}, "another hub answers": now} {
-		w := PeerWait{Began: now, Replacement: failover.Replacement{
-			New: failover.ServerID{Address: "b"}, SilentSince: now, Answered: answered, MaxPause: time.Hour, Acknowledged: true,
-		}}
+		w := PeerWait{Began: now,
+			New: failover.ServerID{Address: "b"}, SilentSince: now, Answered: answered, MaxPause: time.Hour, Acknowledged: true}
 		for dial, want := range map[failover.DialResult]bool{failover.Accepted: false, failover.NotAccepted: true} {
 			w.Dial = dial
 			isOver := w.Step(now, failover.TCP{})
@@ -72,7 +71,7 @@ func TestSecondAnswer(t *testing.T) {
 		"a load balancer is second":     {other, balanced, false, true},
 		"a load balancer in a set wait": {other, balanced, true, false},
 	} {
-		w := PeerWait{Replacement: failover.Replacement{Old: hub, IsPauseSet: c.isSet}}
+		w := PeerWait{Old: hub, IsPauseSet: c.isSet}
 		w.AddAnswer(time.Unix(1, 0), c.first)
 		isNew := w.AddAnswer(time.Unix(2, 0), c.second)
 		if isNew != c.want || w.Answered.Equal(time.Unix(2, 0)) != c.want {
@@ -106,9 +105,8 @@ func TestWaitAfterAMissedDial(t *testing.T) {
 		"paused, then it answers": {closesInCut: true, set: 60 * s, accepts: 3 * s, answers: 6 * s, server: hub, want: 9 * s},
 	} {
 		start := time.Unix(1, 0)
-		w := PeerWait{Began: start.Add(2 * s), ClosesInCut: c.closesInCut, Replacement: failover.Replacement{
-			Old: hub, SilentSince: start, MaxPause: cmp.Or(c.set, failover.DefaultPausedWait), IsPauseSet: c.set > 0,
-		}}
+		w := PeerWait{Began: start.Add(2 * s), ClosesInCut: c.closesInCut,
+			Old: hub, SilentSince: start, MaxPause: cmp.Or(c.set, failover.DefaultPausedWait), IsPauseSet: c.set > 0}
 		silence := 2 * s
 		for ; silence < 2*time.Minute; silence += 20 * time.Millisecond {
 			switch silence {

@@ -92,12 +92,11 @@ type generator struct {
 
 func newProgram(seed uint64) program {
 	r := rand.New(rand.NewPCG(seed, 0))
-	g := generator{random: r, program: program{
+	g := generator{random: r,
 		roundTrip: pick(r, 0, 40*time.Millisecond),
 		hasTLS:    pick(r, false, true),
 		layout:    pick(r, separate, confirmed, shared),
-		size:      pick(r, 16, 1000, 2000, maxBurst),
-	}}
+		size:      pick(r, 16, 1000, 2000, maxBurst)}
 	work := []action{publish, publish, publish, echo, request, request, respond, respond, flush, unsubscribe, reconnect, sleep}
 	g.addSome(pick(r, 0, 0, 1, 3, 6), work...)
 	g.addSome(pick(r, 0, 1, 1), sleep)

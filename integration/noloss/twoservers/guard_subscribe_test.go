@@ -15,7 +15,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
@@ -29,7 +28,7 @@ func startClusterWithService(t *testing.T, n int, change func(o *server.Options,
 		service := &server.User{Username: "service", Password: "secret"}
 		o.Username, o.Password, o.Users = "", "", []*server.User{{Username: "app", Password: "secret"}, service}
 		change(o, service)
-	}, Config: brokertest.Config{User: "app", Password: "secret"}})
+	}, User: "app", Password: "secret"})
 	c.login = []nats.Option{nats.UserInfo("app", "secret")}
 	return c
 }

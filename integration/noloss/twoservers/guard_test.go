@@ -103,7 +103,7 @@ func (g *guarded) feed(at *brokertest.Broker) (wantAll func()) {
 // The second failure hits the extra connection while it is the main line.
 func TestGuardMissesNothing(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 4, natstest.Config{Config: brokertest.Config{TLS: true, User: "app", Password: "secret"}})
+	c := startCluster(t, 4, natstest.Config{TLS: true, User: "app", Password: "secret"})
 	roots := x509.NewCertPool()
 	for _, b := range c.brokers {
 		roots.AddCert(b.CA())
@@ -204,7 +204,7 @@ func TestGuardReportsRefusal(t *testing.T) {
 			user.Permissions = &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"numbers"}}}
 		}
 		o.Username, o.Password, o.Users = "", "", []*server.User{user}
-	}, Config: brokertest.Config{User: "app", Password: "secret"}})
+	}, User: "app", Password: "secret"})
 	c.login = []nats.Option{nats.UserInfo("app", "secret")}
 	g := c.connectGuarded(nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { t.Errorf("the program got %v", err) }))
 	testenv.Eventually(t, "the refusal", func() bool { return errors.Is(guard.Status(g.nc).ProtectionErr, nats.ErrPermissionViolation) })

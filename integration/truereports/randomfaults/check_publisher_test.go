@@ -18,7 +18,7 @@ type publisherExample struct {
 // arrives at 6 s, after the fault: "a" is message 0.
 func newPublisherExample(atServers ...string) *publisherExample {
 	e := &publisherExample{}
-	e.applied = []appliedFault{{plannedFault: plannedFault{kind: cutClients, length: 5 * time.Second}, start: 500 * time.Millisecond}}
+	e.applied = []appliedFault{{kind: cutClients, length: 5 * time.Second, start: 500 * time.Millisecond}}
 	e.resumes = []resume{{at: 2500 * time.Millisecond, from: 0, to: 1}}
 	for n := range 5 {
 		e.publication.sent = append(e.publication.sent, attempt{at: time.Duration(n) * time.Second})

@@ -17,9 +17,9 @@ type example struct {
 
 // newExample takes a letter for each message.
 func newExample(sent, received string) *example {
-	e := &example{observation: observation{kind: redundant, connections: 2, lasting: receptionOf(received)}}
+	e := &example{kind: redundant, connections: 2, lasting: receptionOf(received)}
 	e.publishers = []int{1}
-	e.applied = []appliedFault{{plannedFault: plannedFault{kind: powerLoss, length: time.Second}, start: 1500 * time.Millisecond}}
+	e.applied = []appliedFault{{kind: powerLoss, length: time.Second, start: 1500 * time.Millisecond}}
 	for i, payload := range strings.Split(sent, "") {
 		e.sent = append(e.sent, message{payload: payload, server: 1, at: time.Duration(i) * time.Second})
 	}

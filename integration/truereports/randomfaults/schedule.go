@@ -5,6 +5,7 @@ package randomfaults
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 )
 
@@ -102,12 +103,13 @@ type schedule struct {
 }
 
 func (s schedule) String() string {
-	text := fmt.Sprintf("seed %d: load %q at servers %v, lag %v at server %d, bystanders %v, short subscriptions %v, TLS %v",
+	var text strings.Builder
+	fmt.Fprintf(&text, "seed %d: load %q at servers %v, lag %v at server %d, bystanders %v, short subscriptions %v, TLS %v",
 		s.seed, s.load, s.publishers, s.lag, s.distantServer, s.hasBystanders, s.hasShortSubs, s.hasTLS)
 	for _, f := range s.faults {
-		text += "\n\t" + f.String()
+		text.WriteString("\n\t" + f.String())
 	}
-	return text
+	return text.String()
 }
 
 func newSchedule(seed uint64, servers int) schedule {

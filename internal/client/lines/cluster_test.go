@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
 )
 
 // serverAtA is another process than serverA, at the same address.
-var serverAtA = Server{ServerID: liveness.ServerID{Address: "a", ID: "B"}, Cluster: "c"}
+var serverAtA = Server{Address: "a", ID: "B", Cluster: "c"}
 
 // recheckTimeout is how long the dial of a recheck may take after goStaleInCluster.
 var recheckTimeout = RecheckWait(0) + maxLateAnswer

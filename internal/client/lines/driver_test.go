@@ -17,11 +17,11 @@ var (
 	adopting = Config{Adopts: true, LeaveTimeout: 5 * time.Second}
 	library  = Config{}
 
-	serverA = Server{ServerID: liveness.ServerID{Address: "a", ID: "A"}, Cluster: "c"}
-	serverB = Server{ServerID: liveness.ServerID{Address: "b", ID: "B"}, Cluster: "c"}
-	serverC = Server{ServerID: liveness.ServerID{Address: "c", ID: "C"}, Cluster: "c"}
+	serverA = Server{Address: "a", ID: "A", Cluster: "c"}
+	serverB = Server{Address: "b", ID: "B", Cluster: "c"}
+	serverC = Server{Address: "c", ID: "C", Cluster: "c"}
 
-	inStep = merge.Summary{Counts: merge.Counts{Subscribed: 1}}
+	inStep = merge.Summary{Subscribed: 1}
 )
 
 // driver lets a test check one rule: the test sets facts, sends an event or waits, and checks the

@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	incomplete  = merge.Summary{Counts: merge.Counts{Subscribed: 1, Incomplete: 1}}
-	unconfirmed = merge.Summary{Counts: merge.Counts{Unconfirmed: 1, Missing: 1}}
+	incomplete  = merge.Summary{Subscribed: 1, Incomplete: 1}
+	unconfirmed = merge.Summary{Unconfirmed: 1, Missing: 1}
 )
 
 // beginMove returns a driver with two lines whose own server has just entered lame duck mode.

@@ -34,7 +34,7 @@ func TestMoveInStepMissesNothing(t *testing.T) {
 	}{
 		"later subscription, unconfirmed": {unconfirmed, merge.Gap{}, true},
 		"later subscription, not in step": {incomplete, merge.Gap{}, true},
-		"queue group":                     {merge.Summary{Counts: merge.Counts{Groups: 1}}, merge.Gap{}, true},
+		"queue group":                     {merge.Summary{Groups: 1}, merge.Gap{}, true},
 		"equal messages":                  {inStep, merge.Gap{From: past, To: past}, true},
 		"unless a message was discarded":  {inStep, merge.Gap{From: past, To: past, Discarded: 1}, false},
 	} {

@@ -7,7 +7,6 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
 
@@ -20,8 +19,8 @@ func TestLateRecheck(t *testing.T) {
 }
 
 func checkLateRecheck(t *testing.T, cause connection.Cause) {
-	old := Server{ServerID: liveness.ServerID{Address: "a", ID: "A"}, Cluster: "c"}
-	other := Server{ServerID: liveness.ServerID{Address: "b", ID: "B"}, Cluster: "c"}
+	old := Server{Address: "a", ID: "A", Cluster: "c"}
+	other := Server{Address: "b", ID: "B", Cluster: "c"}
 	m := New(Config{})
 	now := time.Unix(1e9, 0)
 	var actions []Action

@@ -92,7 +92,7 @@ func (s *server) dialRoute(peer *server) {
 
 func (s *server) newRoute(peer *server) *route {
 	isCut := func() bool { return s.has(isolate) || peer.has(isolate) || s.hasRouteFault(stallRoute, peer) }
-	return &route{pipe: pipe{clock: &s.clock, delay: s.between(s.script.route/4, s.script.route), isCut: isCut, reader: queue{isBlocked: peer.isPaused}}}
+	return &route{clock: &s.clock, delay: s.between(s.script.route/4, s.script.route), isCut: isCut, reader: queue{isBlocked: peer.isPaused}}
 }
 
 func (s *server) hasRouteFault(kind faultKind, peer *server) bool {

@@ -20,7 +20,7 @@ type finder struct {
 }
 
 func (h *host) newFinder(r search.Request, accepts func(*server) bool) *finder {
-	timing := search.Timing{Backoff: search.Backoff{Base: search.DefaultBase}, Spread: search.MoveSpread}
+	timing := search.Timing{Base: search.DefaultBase, Spread: search.MoveSpread}
 	if !h.config.Adopts && r.Reason != search.ForAlways {
 		timing = search.CandidateTiming(4 * h.script.link)
 	}

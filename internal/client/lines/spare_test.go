@@ -111,7 +111,7 @@ func TestComparisonIsRepeatedForANewSpare(t *testing.T) {
 
 func TestUnusualSilenceCausesAPingAndThenADoubt(t *testing.T) {
 	d := connect(t, adopting)
-	d.own.Doubt = liveness.Doubt{Flow: liveness.Flow{Last: d.now, UsualGap: 10 * ms}, Heard: d.now}
+	d.own.Doubt = liveness.Doubt{Last: d.now, UsualGap: 10 * ms, Heard: d.now}
 	d.tick()
 	d.wantNo(AwaitSilence) // no subscription has a use for a doubt
 

@@ -31,7 +31,7 @@ func TestBurstNeedsSignOfLoss(t *testing.T) {
 			pings, ackedAt := 0, start
 			d := Decision{Next: start}
 			for d.Loss == nil {
-				f := ConnFacts{Now: d.Next, LastByte: start, Reading: true, Pings: Pings{Last: start, Unanswered: pings}}
+				f := ConnFacts{Now: d.Next, LastByte: start, Reading: true, Last: start, Unanswered: pings}
 				f.TCP = connection.TCPEvidence{Known: true, Unacked: max(0, pings-c.acked), SinceData: f.Now.Sub(start), SinceAck: f.Now.Sub(ackedAt)}
 				if pings > 0 && c.change != nil {
 					c.change(&f)

@@ -83,7 +83,7 @@ func TestUploadThatHoldsTheReader(t *testing.T) {
 		{"the reader waits for data", true, true, 800_000, false},
 		{"the program holds the reader", false, false, 800_000, false},
 	} {
-		f := ConnFacts{Reading: tc.reading, Writing: tc.writing, Pings: Pings{Unanswered: 2, OldestEnd: 538_211}}
+		f := ConnFacts{Reading: tc.reading, Writing: tc.writing, Unanswered: 2, OldestEnd: 538_211}
 		f.TCP = connection.TCPEvidence{Known: true, Acked: 600_000}
 		f.Window = 800_000
 		var u upload

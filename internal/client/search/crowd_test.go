@@ -48,7 +48,7 @@ func (m crowdModel) run(seed uint64) time.Duration {
 		heap.Push(&attempts, modelAttempt{at, p})
 	}
 	for range m.clients {
-		planNext(NewPlan(Request{Reason: ForLoss}, Timing{Backoff: Backoff{Base: DefaultBase}}, lost, rng))
+		planNext(NewPlan(Request{Reason: ForLoss}, Timing{Base: DefaultBase}, lost, rng))
 	}
 	signed := started // when the server has signed for all handshakes so far
 	for len(attempts) > 0 && signed.Sub(started) < 2*time.Minute {

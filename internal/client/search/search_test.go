@@ -19,7 +19,7 @@ import (
 // hostOf returns a host whose connections are the addresses that try accepts.
 func hostOf(try func(ctx context.Context, address string) *Failure, addresses ...string) Callbacks[string] {
 	return Callbacks[string]{
-		Timing: Timing{Backoff: Backoff{Base: DefaultBase}}, Discard: func(string) {},
+		Base: DefaultBase, Discard: func(string) {},
 		Try: func(ctx context.Context, a Attempt) (string, *Failure) { return a.Address, try(ctx, a.Address) },
 		Targets: func(context.Context) (all []Target) {
 			for _, address := range addresses {

@@ -287,14 +287,12 @@ func tokenBucket(link int, im Impairment) *netlink.Tbf {
 	rate := max(1, uint64(im.Rate)/8) // bytes per second
 	burst := uint32(max(twoFrames, rate/timerHertz))
 	return &netlink.Tbf{
-		QdiscAttrs: netlink.QdiscAttrs{
-			LinkIndex: link,
-			Handle:    netlink.MakeHandle(tokenBucketID, 0),
-			Parent:    netlink.HANDLE_ROOT,
-		},
-		Rate:   rate,
-		Limit:  uint32(im.queue()),
-		Buffer: netlink.Xmittime(rate, burst),
+		LinkIndex: link,
+		Handle:    netlink.MakeHandle(tokenBucketID, 0),
+		Parent:    netlink.HANDLE_ROOT,
+		Rate:      rate,
+		Limit:     uint32(im.queue()),
+		Buffer:    netlink.Xmittime(rate, burst),
 	}
 }
 

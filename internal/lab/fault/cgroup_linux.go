@@ -188,7 +188,7 @@ func statValue(text, name string) int {
 func (g *group) remove() error {
 	left, err := os.ReadFile(filepath.Join(g.dir, groupProcs))
 	errs := []error{err}
-	for _, field := range strings.Fields(string(left)) {
+	for field := range strings.FieldsSeq(string(left)) {
 		pid, err := strconv.Atoi(field)
 		if err == nil {
 			err = moveTo(g.original, pid)

@@ -27,8 +27,7 @@ func TestProcessEchoesAndIsKilled(t *testing.T) {
 	if err := expectEnd(t, conn); err != io.EOF {
 		t.Fatalf("a killed process ended the stream with %v, want the kernel's FIN", err)
 	}
-	var exit *exec.ExitError
-	if !errors.As(p.Err(), &exit) {
+	if _, ok := errors.AsType[*exec.ExitError](p.Err()); !ok {
 		t.Fatalf("error after kill: %v", p.Err())
 	}
 }

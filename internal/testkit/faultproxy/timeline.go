@@ -114,22 +114,23 @@ func timelineText(d Direction, op *operation) string {
 
 // connectText describes a CONNECT.
 func connectText(c *wire.ConnectLine) string {
-	text := "CONNECT"
+	var text strings.Builder
+	text.WriteString("CONNECT")
 	if c.Lang != "" || c.Version != "" {
-		text += fmt.Sprintf(" by %s %s", c.Lang, c.Version)
+		fmt.Fprintf(&text, " by %s %s", c.Lang, c.Version)
 	}
 	if c.User != "" {
-		text += " as " + c.User
+		text.WriteString(" as " + c.User)
 	}
 	for _, option := range []struct {
 		set  bool
 		text string
 	}{{c.Verbose, "verbose"}, {c.Pedantic, "pedantic"}, {!c.Echo, "no echo"}, {!c.Headers, "no headers"}} {
 		if option.set {
-			text += ", " + option.text
+			text.WriteString(", " + option.text)
 		}
 	}
-	return text
+	return text.String()
 }
 
 // sinceLastByte returns how long ago the client sent its last byte, as the end of a sentence.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
 	"vigil/cmd/vigil-lab/internal/bench/load"
@@ -180,19 +181,20 @@ func (h Herd) String() string {
 	if h.Skipped != "" {
 		return "not measured: " + h.Skipped
 	}
-	text := fmt.Sprintf("%d clients connect in %s s, 100 at a time", h.Clients, short(h.Orderly))
+	var text strings.Builder
+	fmt.Fprintf(&text, "%d clients connect in %s s, 100 at a time", h.Clients, short(h.Orderly))
 	if h.Back < h.Clients {
-		text += fmt.Sprintf("; of them %d were back after %.0f s", h.Back, herdTimeout.Seconds())
+		fmt.Fprintf(&text, "; of them %d were back after %.0f s", h.Back, herdTimeout.Seconds())
 	}
 	for _, part := range []struct {
 		name string
 		at   *float64
 	}{{"half", h.Half}, {"99 %", h.Most}, {"all", h.All}} {
 		if part.at != nil {
-			text += fmt.Sprintf("; %s back after %s s, %s ×", part.name, short(*part.at), short(*part.at/h.Orderly))
+			fmt.Fprintf(&text, "; %s back after %s s, %s ×", part.name, short(*part.at), short(*part.at/h.Orderly))
 		}
 	}
-	return text
+	return text.String()
 }
 
 // startProcess starts a process that must print its URL within load.SetupTimeout.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -140,8 +141,8 @@ func drawPanel(d *report.Drawing, x, y int, frontiers []Frontier) {
 		d.Add(`<path class="grid" d="M%.1f 0v%d"/>`, tickX, svgNone+svgTall)
 		d.Text(tickX, svgNone+svgTall+16, `class="dim" text-anchor="middle" font-size="11"`, fmt.Sprintf("%d s", s))
 	}
-	for i := len(frontiers) - 1; i >= 0; i-- { // the default is drawn last, on top
-		drawLine(d, i, frontiers[i])
+	for i, frontier := range slices.Backward(frontiers) { // the default is drawn last, on top
+		drawLine(d, i, frontier)
 	}
 	d.Add("</g>")
 }

@@ -34,7 +34,7 @@ func parseChart(t *testing.T, svg string) (c parsedChart) {
 }
 
 func TestChart(t *testing.T) {
-	results := []Result{{Result: lab.Result{Broker: lab.Vigil, Contender: "nats.go", Missed: 99}}} // not shown
+	results := []Result{{Broker: lab.Vigil, Contender: "nats.go", Missed: 99}} // not shown
 	for k, missed := range []int{16, 3, 2, 0, 20} {
 		r := measure(&lab.ClientProcess{Trace: trace(time.Duration(missed)*time.Second, 2, 2+missed)}, false)
 		r.Broker, r.Contender = lab.NATSServer, charts[lab.NATSServer].rows[k].contender
@@ -71,7 +71,7 @@ func TestChart(t *testing.T) {
 func TestChartOfVigilsBroker(t *testing.T) {
 	var results []Result
 	for _, row := range charts[lab.Vigil].rows {
-		r := Result{Result: lab.Result{Broker: lab.Vigil, Contender: row.contender, ResumedMS: new(int64(1900)), Missed: 7}, Outage: 12 * time.Second}
+		r := Result{Broker: lab.Vigil, Contender: row.contender, ResumedMS: new(int64(1900)), Missed: 7, Outage: 12 * time.Second}
 		if row.contender == "vigil-replay" {
 			r.ResumedMS, r.Missed = new(int64(12400)), 0
 		}

@@ -36,11 +36,11 @@ func trace(lost time.Duration, from, to int) lab.Trace {
 
 // All messages count that were published before the host was back, even if the client detected the loss only later.
 func TestMeasureIncident(t *testing.T) {
-	soon := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go-1s"}, Trace: trace(3*time.Second, 2, 6)}, false)
+	soon := measure(&lab.ClientProcess{Name: "nats.go-1s", Trace: trace(3*time.Second, 2, 6)}, false)
 	if *soon.DetectedMS != 3000 || *soon.ResumedMS != 4000 || soon.Missed != 4 || soon.ComputedMS != nil {
 		t.Errorf("noticed soon: %+v", soon)
 	}
-	late := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go", MaxDetection: 6 * time.Minute}, Trace: trace(15*time.Second, 2, 18)}, false)
+	late := measure(&lab.ClientProcess{Name: "nats.go", MaxDetection: 6 * time.Minute, Trace: trace(15*time.Second, 2, 18)}, false)
 	if *late.DetectedMS != 15000 || late.Missed != 11 || *late.ComputedMS != 360_000 {
 		t.Errorf("noticed when the host was back: %+v", late)
 	}
@@ -86,7 +86,7 @@ func TestMeasureStallAtTwoServers(t *testing.T) {
 		trace.Events = append(trace.Events,
 			lab.Event{At: after(1800 * time.Millisecond).UnixNano(), Kind: lab.EventLost, SelfDetected: true},
 			lab.Event{At: after(1900 * time.Millisecond).UnixNano(), Kind: lab.EventConnected})
-		r := measure(&lab.ClientProcess{Contender: lab.Contender{Redundant: true}, Trace: trace}, false)
+		r := measure(&lab.ClientProcess{Redundant: true, Trace: trace}, false)
 		if *r.ResumedMS != wantResumedMS || *r.DeafMS != 1000 {
 			t.Errorf("stall at %v: resumed after %d ms, deaf for %d ms; want %d and 1000", stall, *r.ResumedMS, *r.DeafMS, wantResumedMS)
 		}
@@ -97,11 +97,9 @@ func TestMeasureStallAtTwoServers(t *testing.T) {
 func TestWriteJSON(t *testing.T) {
 	var out strings.Builder
 	err := report.WriteJSON(&out, []Result{{
-		Result: lab.Result{
-			Broker: lab.Vigil, Fault: FaultCrash, Mode: fault.PacketsDropped, Contender: "vigil", DetectedMS: new(int64(1843)),
-			Cause: "stale: <gone>", ReconnectedMS: new(int64(1850)), Resumed: true, ResumedMS: new(int64(1855)),
-			Missed: 7, DeafMS: new(int64(1860)), Uncovered: new(0), SilenceMS: new(int64(1801)), RunID: "one",
-		},
+		Broker: lab.Vigil, Fault: FaultCrash, Mode: fault.PacketsDropped, Contender: "vigil", DetectedMS: new(int64(1843)),
+		Cause: "stale: <gone>", ReconnectedMS: new(int64(1850)), Resumed: true, ResumedMS: new(int64(1855)),
+		Missed: 7, DeafMS: new(int64(1860)), Uncovered: new(0), SilenceMS: new(int64(1801)), RunID: "one",
 		Outage: time.Second,
 	}})
 	want := `{"broker":"vigil","fault":"crash-fin-lost","mode":"packets-dropped","contender":"vigil","detected_ms":1843,"cause":"stale: <gone>","reconnected_ms":1850,"resumed":true,"resumed_ms":1855,"missed":7,"deaf_ms":1860,"computed_ms":null,"uncovered":0,"silence_ms":1801,"paused_ms":0,"run_id":"one"}
@@ -116,7 +114,7 @@ func TestWriteResults(t *testing.T) {
 	var results []Result
 	for _, broker := range lab.Brokers() {
 		for _, c := range clientsOf(broker) {
-			r := Result{Result: lab.Result{Broker: broker, Contender: c.Name, DetectedMS: new(int64(1801)), Resumed: true, ResumedMS: new(int64(12345)), Missed: 360}, Outage: 12 * time.Second}
+			r := Result{Broker: broker, Contender: c.Name, DetectedMS: new(int64(1801)), Resumed: true, ResumedMS: new(int64(12345)), Missed: 360, Outage: 12 * time.Second}
 			if c.Name == "nats.go" {
 				r.DetectedMS, r.ResumedMS, r.Missed = new(int64(15_000)), new(int64(15_200)), 2400
 			}
@@ -158,23 +156,23 @@ func TestIncidentVerdict(t *testing.T) {
 	if err := IncidentVerdict([]Result{{}, {}}); err != nil {
 		t.Error(err)
 	}
-	if err := IncidentVerdict([]Result{{}, {Result: lab.Result{Broker: lab.Vigil}, Broken: "did not notice"}}); err == nil || !strings.Contains(err.Error(), "did not notice") {
+	if err := IncidentVerdict([]Result{{}, {Broker: lab.Vigil, Broken: "did not notice"}}); err == nil || !strings.Contains(err.Error(), "did not notice") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestWindowSummary(t *testing.T) {
 	results := []Result{
-		{Result: lab.Result{Contender: lab.GuardedRedundantName}},
-		{Result: lab.Result{Contender: "vigil", Missed: 60, Uncovered: new(0)}},
-		{Result: lab.Result{Contender: "nats.go", Missed: 2400}},
+		{Contender: lab.GuardedRedundantName},
+		{Contender: "vigil", Missed: 60, Uncovered: new(0)},
+		{Contender: "nats.go", Missed: 2400},
 	}
 	if got := windowSummary(results); !strings.Contains(got, "No missed message was outside a reported window") {
 		t.Error(got)
 	}
 	results = append(results,
-		Result{Result: lab.Result{Broker: lab.NATSServer, Contender: "nats.go-guarded", Missed: 360, Uncovered: new(2)}},
-		Result{Result: lab.Result{Broker: lab.Vigil, Contender: "vigil", Missed: 7}}) // with no window at all
+		Result{Broker: lab.NATSServer, Contender: "nats.go-guarded", Missed: 360, Uncovered: new(2)},
+		Result{Broker: lab.Vigil, Contender: "vigil", Missed: 7}) // with no window at all
 	if got := windowSummary(results); !strings.HasSuffix(got, "window: 2 (nats.go with the guard, on nats-server), 7 (Vigil, on vigil).") {
 		t.Error(got)
 	}
@@ -204,7 +202,7 @@ func TestReturnToOldBroker(t *testing.T) {
 		tr.Events = append(tr.Events,
 			lab.Event{At: back, Kind: lab.EventConnected, Server: server},
 			lab.Event{At: back, Kind: lab.EventDeaf, From: crash.UnixNano(), To: back})
-		r := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "vigil"}, Trace: tr}, returnedTo("first:4222", tr))
+		r := measure(&lab.ClientProcess{Name: "vigil", Trace: tr}, returnedTo("first:4222", tr))
 		if r.row()[2] != want.cell || r.Broken != want.broken || r.Resumed {
 			t.Errorf("at %s: row %v, broken %q, resumed %v; want %q", server, r.row(), r.Broken, r.Resumed, want)
 		}

@@ -22,7 +22,7 @@ func TestProxyIsReported(t *testing.T) {
 	for _, mode := range []fault.Mode{fault.Proxied, fault.PacketsDropped} {
 		var results []Result
 		for _, name := range []string{lab.RedundantName, "vigil", "nats.go"} {
-			results = append(results, Result{Result: lab.Result{Broker: lab.NATSServer, Contender: name, Mode: mode}})
+			results = append(results, Result{Broker: lab.NATSServer, Contender: name, Mode: mode})
 		}
 		var out strings.Builder
 		WriteResults(&out, results)

@@ -195,7 +195,7 @@ func TestReports(t *testing.T) {
 			}, width)
 		}, []string{"sleeps for 60.00 s: 3 heartbeats, 0 answers", "closed the connection 19.00 s after", "within 0.3 ms", "sleeps for 500 ms", "the connection stays open"}},
 		"keep-alive": {func(w io.Writer, width int) {
-			WriteKeepAlive(w, KeepAliveFindings{KeepAlive: KeepAlive{Idle: 2 * time.Second, Interval: time.Second, Count: 3}, Cases: []KeepAliveCase{
+			WriteKeepAlive(w, KeepAliveFindings{Idle: 2 * time.Second, Interval: time.Second, Count: 3, Cases: []KeepAliveCase{
 				{Case: "the peer is well", Sent: 3, Received: 3},
 				{Case: "the peer has rebooted", Result: "connection reset by peer", AfterMS: ms(2010), ComputedMS: ms(2000), Sent: 1, Received: 1},
 				{Case: "the peer cannot be reached", Result: "connection timed out", AfterMS: ms(5080), ComputedMS: ms(5000), Sent: 4},

@@ -198,8 +198,7 @@ func (k KeepAlive) watch(ctx context.Context, c *companion, result KeepAliveCase
 
 // errorText returns the system's text for a socket error, such as "connection reset by peer".
 func errorText(err error) string {
-	var errno syscall.Errno
-	if errors.As(err, &errno) {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno.Error()
 	}
 	return err.Error()

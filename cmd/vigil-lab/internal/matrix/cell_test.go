@@ -83,8 +83,8 @@ func (s *script) judge(name string) Cell {
 	t := trial{kind: kindNamed(s.fault), activity: Receiving}
 	t.Hosts, t.Broker = &lab.Hosts{}, s.broker
 	return t.cell(&lab.ClientProcess{
-		Contender: lab.Contender{Name: name, MaxDetection: 6 * time.Minute, Redundant: name == lab.RedundantName},
-		Trace:     lab.Trace{Events: s.events, Taken: s.taken, Began: at(scriptFault), Ended: at(scriptOver), End: at(scriptEnd)},
+		Name: name, MaxDetection: 6 * time.Minute, Redundant: name == lab.RedundantName,
+		Trace: lab.Trace{Events: s.events, Taken: s.taken, Began: at(scriptFault), Ended: at(scriptOver), End: at(scriptEnd)},
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"vigil/cmd/vigil-lab/internal/report"
@@ -210,12 +211,12 @@ func ecdfPicture(cells []Cell) string {
 		drawLabel(p, pageWidth, top, name, fmt.Sprintf("detected %d of %d", len(times), all))
 		p.Add(`<rect class="all" x="%d" y="%d" width="%.1f" height="%d"/>`, margin, top+labelHeight, right-margin, curveHeight)
 		// The curve has a step for each detected fault. In an SVG path, H is a horizontal line, and V and v are vertical ones.
-		var steps string
+		var steps strings.Builder
 		for _, d := range times {
-			steps += fmt.Sprintf("H%.1fv%.2f", x(d.Seconds()), -curveHeight/float64(all))
+			fmt.Fprintf(&steps, "H%.1fv%.2f", x(d.Seconds()), -curveHeight/float64(all))
 		}
 		bottom := top + ecdfRowHeight
-		p.Add(`<path class="share" d="M%d %d%sH%.1fV%dZ"/>`, margin, bottom, steps, right, bottom)
+		p.Add(`<path class="share" d="M%d %d%sH%.1fV%dZ"/>`, margin, bottom, steps.String(), right, bottom)
 	}
 	return p.End()
 }

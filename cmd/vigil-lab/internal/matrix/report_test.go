@@ -26,26 +26,22 @@ func someFindings() Findings {
 	text.DisableColors()
 	noticed := func(fault, contender string, run int, ms int64, missed int) Cell {
 		return Cell{
-			Result: lab.Result{
-				Broker: lab.NATSServer, Fault: fault, Contender: contender, DetectedMS: &ms, Cause: "stale: <host> gone", Resumed: true,
-				DeafMS: new(ms + 100), DeafFrom: -50 * time.Millisecond, DeafTo: time.Duration(ms)*time.Millisecond + 50*time.Millisecond, Missed: missed,
-			},
-			Activity: Receiving, Run: run, Dead: true, FaultMS: 5000, Conduct: lab.Conduct{CauseRight: new(true)},
+			Broker: lab.NATSServer, Fault: fault, Contender: contender, DetectedMS: &ms, Cause: "stale: <host> gone", Resumed: true,
+			DeafMS: new(ms + 100), DeafFrom: -50 * time.Millisecond, DeafTo: time.Duration(ms)*time.Millisecond + 50*time.Millisecond, Missed: missed,
+			Activity: Receiving, Run: run, Dead: true, FaultMS: 5000, CauseRight: new(true),
 		}
 	}
 	deaf := func(run int) Cell {
 		return Cell{
-			Result: lab.Result{
-				Broker: lab.NATSServer, Fault: "power-off", Contender: "nats.go", Missed: 80, ComputedMS: new(int64(360_000)), ComputedText: "6m0s",
-				DeafMS: new(int64(9000)), DeafFrom: -50 * time.Millisecond,
-			},
+			Broker: lab.NATSServer, Fault: "power-off", Contender: "nats.go", Missed: 80, ComputedMS: new(int64(360_000)), ComputedText: "6m0s",
+			DeafMS: new(int64(9000)), DeafFrom: -50 * time.Millisecond,
 			Activity: Receiving, Run: run, Dead: true, FaultMS: 5000,
 		}
 	}
 	quiet := func(contender string, run, alarms int) Cell {
 		return Cell{
-			Result:   lab.Result{Broker: lab.NATSServer, Fault: "congested", Contender: contender, Resumed: true, DeafMS: new(int64(0))},
-			Activity: Receiving, Run: run, FaultMS: 5000, Conduct: lab.Conduct{FalseAlarms: alarms},
+			Broker: lab.NATSServer, Fault: "congested", Contender: contender, Resumed: true, DeafMS: new(int64(0)),
+			Activity: Receiving, Run: run, FaultMS: 5000, FalseAlarms: alarms,
 		}
 	}
 	return Findings{
@@ -82,7 +78,7 @@ func TestWriteFindings(t *testing.T) {
 func TestWriteFailovers(t *testing.T) {
 	text.DisableColors()
 	cell := func(broker, contender string, run int, detected, connected int64) Cell {
-		c := Cell{Result: lab.Result{Broker: broker, Fault: "power-off", Contender: contender, DetectedMS: &detected}, Activity: Receiving, Run: run, Dead: true}
+		c := Cell{Broker: broker, Fault: "power-off", Contender: contender, DetectedMS: &detected, Activity: Receiving, Run: run, Dead: true}
 		if connected > 0 {
 			c.ReconnectedMS = &connected
 		}
@@ -213,8 +209,8 @@ func TestReportOfACluster(t *testing.T) {
 	text.DisableColors()
 	found := Findings{
 		Cells: []Cell{{
-			Result:  lab.Result{Broker: lab.NATSCluster, Fault: "pause-8s", Contender: "vigil", Resumed: true, Missed: 7},
-			Conduct: lab.Conduct{FalseAlarms: 1}, Activity: Receiving, Run: 1, FaultMS: 8000,
+			Broker: lab.NATSCluster, Fault: "pause-8s", Contender: "vigil", Resumed: true, Missed: 7,
+			FalseAlarms: 1, Activity: Receiving, Run: 1, FaultMS: 8000,
 		}},
 		LeftOut: []string{"cut on nats-cluster"},
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/testenv"
 	"vigil/subscriber"
@@ -55,7 +54,7 @@ func TestPrinter(t *testing.T) {
 	}
 	// On a terminal, JSON stays valid and contains no control characters.
 	var out strings.Builder
-	p := printer{flags: &subFlags{Flags: connect.Flags{JSON: true}}, out: bufio.NewWriter(&out), terminal: true}
+	p := printer{flags: &subFlags{JSON: true}, out: bufio.NewWriter(&out), terminal: true}
 	if err := p.print(t.Context(), &subscriber.Msg{Subject: "a", Data: []byte("\x1b\u009b\x7f\u202e")}); err != nil {
 		t.Fatal(err)
 	}
