@@ -17,7 +17,7 @@ import (
 func startRelease(ctx context.Context, pub *publisher.Publisher, settings publisher.StreamConfig) (err error) {
 	_, err = pub.EnsureStream(ctx, settings)
 	if errors.Is(err, publisher.ErrStreamDiffers) {
-		log.Print(err) // the stream exists, and the program can use it
+		log.Print(err) // names each difference
 	} else if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"slices"
 	"testing"
 )
@@ -41,7 +40,7 @@ func TestGuardModule(t *testing.T) {
 	for name, text := range map[string]string{
 		"guard/a.go":      `package guard; import "beacon/b"`,
 		"guard/a_test.go": `package guard; import "beacon/broker"`,
-		"b/b_darwin.go":   `package b; import ("errors"; "beacon/c"); var _ = errors.AsType[error]`,
+		"b/b_darwin.go":   `package b; import ("errors"; "beacon/c")`,
 		"b/below/d.go":    `package below`,
 		"c/c.go":          `package c; import "errors"`,
 		"broker/e.go":     `package broker`,
@@ -57,11 +56,8 @@ func TestGuardModule(t *testing.T) {
 	var names []string
 	for _, f := range files {
 		names = append(names, f.name)
-		if replaced := bytes.Contains(f.text, []byte(`"beacon/internal/errors"`)); replaced != (f.name == "b/b_darwin.go") {
-			t.Errorf("%s: %s", f.name, f.text)
-		}
 	}
-	if want := []string{"go.mod", "README.md", "internal/errors/errors.go", "LICENSE", "guard/a.go", "b/b_darwin.go", "c/c.go"}; !slices.Equal(names, want) {
+	if want := []string{"go.mod", "README.md", "LICENSE", "guard/a.go", "b/b_darwin.go", "c/c.go"}; !slices.Equal(names, want) {
 		t.Errorf("%q, want %q", names, want)
 	}
 }
