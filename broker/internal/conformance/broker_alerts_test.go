@@ -50,7 +50,7 @@ func TestCountersForAlerts(t *testing.T) {
 	b, m := startMonitored(t, broker.Config{})
 	counts := m.counted()
 	for name, n := range counts {
-		if n != 0 {
+		if isCounter := !strings.HasPrefix(name, "vigil_broker_build_info"); isCounter && n != 0 {
 			t.Errorf("%s begins at %d", name, n)
 		}
 	}

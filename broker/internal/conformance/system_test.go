@@ -162,7 +162,7 @@ func difference(at string, want, got any, equal bool) string {
 	case map[string]any:
 		want, _ := want.(map[string]any)
 		for key, value := range got {
-			if key == "software" { // identifies Vigil
+			if key == "software" || key == "vigil_version" { // they identify Vigil
 				continue
 			}
 			if _, ok := want[key]; !ok && value != nil {
