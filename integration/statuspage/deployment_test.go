@@ -151,6 +151,13 @@ func TestRollingDeploymentStaysGreen(t *testing.T) {
 					testenv.MustGet[*natsjs.PubAck](s.t)(shop.js.Publish(s.t.Context(), "orders", nil))
 					testenv.MustGet[*natsjs.PubAck](s.t)(shop.js.Publish(s.t.Context(), "$KV.config.key", nil))
 					testenv.Must(s.t, shop.js.Conn().Publish("prices", nil))
+					// A reader starts in the background. Until its first request, the page rightly reports the backlog.
+					for _, name := range []string{"durable", "workers"} {
+						testenv.Eventually(s.t, "the deliveries to "+name, func() bool {
+							c, err := shop.js.Consumer(s.t.Context(), "orders", name)
+							return err == nil && c.CachedInfo().NumPending+uint64(c.CachedInfo().NumAckPending) == 0
+						})
+					}
 					// A page compares two snapshots. Programs that start within a second are not an old and a new copy.
 					for _, since := range []time.Time{time.Now(), time.Now().Add(time.Second)} {
 						if o := s.overviewAfter(since, ""); o.Status != doctor.Note {
