@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -176,6 +177,41 @@ func TestRollingDeploymentStaysGreen(t *testing.T) {
 				expectGreen("the old copies ended first")
 			})
 		})
+	}
+}
+
+// The second copy has the same filters, and has started later, like a successor.
+func TestOrderedReaderThatHangsIsNamed(t *testing.T) {
+	withBothServers(t, func(s *system) {
+		shop := s.streams()
+		shop.add(natsjs.StreamConfig{Name: "orders"}, 10)
+		read := func(handle natsjs.MessageHandler) string {
+			consumer := testenv.MustGet[natsjs.Consumer](s.t)(s.streams().js.OrderedConsumer(s.t.Context(), "orders", natsjs.OrderedConsumerConfig{}))
+			s.t.Cleanup(testenv.MustGet[natsjs.ConsumeContext](s.t)(consumer.Consume(handle, natsjs.PullMaxMessages(2))).Stop)
+			return consumer.CachedInfo().Name
+		}
+		hung := read(func(natsjs.Msg) { <-s.t.Context().Done() })
+		read(func(natsjs.Msg) {})
+		testenv.Eventually(s.t, "a warning about "+hung, func() bool {
+			o := s.overviewAfter(time.Now(), "")
+			return o.Status == doctor.Warning && len(o.Findings) == 1 && strings.Contains(o.Findings[0].Text, hung)
+		})
+	})
+}
+
+func TestShortConnectionsAfterALoss(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []serverKind{vigilBroker, natsServer} {
+		s := &system{t: t, kind: kind}
+		s.start(settings{pingInterval: time.Second, pingMax: 2})
+		s.connectFrozen("billing", "orders.new")
+		testenv.Eventually(t, "the alarm", func() bool { return s.overviewAfter(time.Now(), "").Status == doctor.Critical })
+		for range 10_500 {
+			testenv.MustGet[*nats.Conn](t)(natsclient.Connect(s.url)).Close()
+		}
+		if o := s.overviewAfter(time.Now(), ""); o.Status != doctor.Critical && !strings.Contains(fmt.Sprint(o.Unseen), "is cut after 10,000") {
+			t.Errorf("%s: %s; not seen: %v", kind, o.Summary, o.Unseen)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ package doctor
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,17 +37,18 @@ func (c reportedConsumer) isLeftOver(previous *Consumer) bool {
 	return c.hasSuccessor && !c.hasProgressed(previous)
 }
 
-// markReplaced sets hasSuccessor of the ordered pull consumers that have messages but no requests. A slow reader has
-// no requests either, so a newer consumer with the same filters is needed. Each replaces only one.
-func markReplaced(consumers map[string]reportedConsumer) {
+// markReplaced sets hasSuccessor of the ordered pull consumers that have messages, but no requests and no connected reader.
+// A reader that has died looks the same, so a newer consumer with the same filters is needed. Each replaces only one.
+func (d *diagnosis) markReplaced(consumers map[string]reportedConsumer) map[string]reportedConsumer {
+	ordered := slices.DeleteFunc(slices.Collect(maps.Values(consumers)), func(c reportedConsumer) bool { return !c.isOrderedPull() })
+	slices.SortFunc(ordered, func(a, b reportedConsumer) int {
+		return cmp.Or(cmp.Compare(a.readerID(), b.readerID()), a.Created.Compare(b.Created))
+	})
 	starts, idle := make(map[string][]time.Time), make(map[string][]reportedConsumer) // by filters
-	for _, c := range consumers {
-		if !c.isOrderedPull() {
-			continue
-		}
+	for i, c := range ordered {
 		filters := strings.Join(slices.Sorted(slices.Values(c.filters())), " ")
 		starts[filters] = append(starts[filters], c.Created)
-		if c.Pending > 0 && c.Waiting == 0 {
+		if c.Pending > 0 && c.Waiting == 0 && !d.hasConnectedReader(c, ordered[i+1:]) {
 			idle[filters] = append(idle[filters], c)
 		}
 	}
@@ -66,4 +68,53 @@ func markReplaced(consumers map[string]reportedConsumer) {
 			}
 		}
 	}
+	return consumers
+}
+
+// nats.go gives an ID to each inbox and each ordered reader. The IDs of one process begin with the same
+// processIDLength characters, and grow.
+const processIDLength = 12
+
+// readerID returns the name without its serial number, which grows when the reader replaces its consumer.
+func (c *Consumer) readerID() string {
+	id, _, _ := strings.Cut(c.Name, "_")
+	return id
+}
+
+// openInbox is an inbox of an open connection.
+type openInbox struct {
+	id        string
+	connected time.Time
+}
+
+// openInboxes returns the inboxes sorted by their IDs. The result is not nil.
+func (s *Snapshot) openInboxes() []openInbox {
+	inboxes := []openInbox{}
+	for _, server := range s.Servers {
+		for i := range server.Clients {
+			c := &server.Clients[i]
+			for _, sub := range c.Subs {
+				if id := sub.Subject[strings.LastIndexByte(sub.Subject, '.')+1:]; c.Stop == nil && len(id) > processIDLength {
+					inboxes = append(inboxes, openInbox{id, c.Start})
+				}
+			}
+		}
+	}
+	slices.SortFunc(inboxes, func(a, b openInbox) int { return cmp.Compare(a.id, b.id) })
+	return inboxes
+}
+
+// hasConnectedReader reports whether the process that has created c still has the inbox that it made next. Its reader
+// is then slow, hangs or is cut off. later are the ordered consumers that follow c by readerID.
+func (d *diagnosis) hasConnectedReader(c reportedConsumer, later []reportedConsumer) bool {
+	if d.inboxes == nil {
+		d.inboxes = d.current.openInboxes()
+	}
+	i, _ := slices.BinarySearchFunc(d.inboxes, c.readerID(), func(in openInbox, id string) int { return cmp.Compare(in.id, id) })
+	if i == len(d.inboxes) {
+		return false
+	}
+	next := d.inboxes[i]
+	isOfLaterReader := len(later) > 0 && later[0].readerID() < next.id
+	return strings.HasPrefix(c.Name, next.id[:processIDLength]) && !next.connected.After(c.Created) && !isOfLaterReader
 }
