@@ -55,6 +55,9 @@ func (q quota) String() string { return formatSize(q.used) + " of " + formatSize
 // assumedSize is the size of the next message of an empty stream, whose account may be full of other streams.
 const assumedSize = 1 << 10
 
+// manyJobs is the number of jobs from which their average size is taken for that of the next one.
+const manyJobs = 10
+
 // streamSpace has a stream's limits and their usage.
 type streamSpace struct {
 	streamLimits
@@ -87,7 +90,7 @@ func (s streamSpace) refusal(name string) *Finding {
 	keepsOld := s.Discard == "new"
 	mayReplace := s.MaxPerSubject > 0 // a full stream still accepts a message that replaces one with its subject
 	own := quota{s.bytes, s.MaxBytes}
-	holdsJobs := s.Retention == "workqueue" && s.messages > 0 // jobs have similar sizes, so the next one does not fit
+	holdsJobs := s.Retention == "workqueue" && s.messages >= manyJobs
 	switch {
 	case s.Sealed:
 		return finding(true, "it is sealed", "store the subject in another stream")

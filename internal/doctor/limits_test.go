@@ -31,6 +31,13 @@ func TestRemedyForAFullServer(t *testing.T) {
 	}
 }
 
+func TestOneLargeJobFillsNoQueue(t *testing.T) {
+	s := streamSpace{Retention: "workqueue", Discard: "new", MaxBytes: 1 << 20, messages: 1, bytes: 600 << 10}
+	if f := s.refusal("JOBS"); f.Level != Warning {
+		t.Errorf("%+v", f)
+	}
+}
+
 func TestStreamLimits(t *testing.T) {
 	for _, tc := range []struct {
 		config, account string // JSON keys; the stream has 10 messages of 100 bytes

@@ -1,6 +1,8 @@
 package doctor
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -145,6 +147,18 @@ func TestSearchFindsALostClient(t *testing.T) {
 		if o.MatchingLost != 1 || c.Address != "10.0.0.1:5099" || !showsSubject || !strings.Contains(fmt.Sprint(o.Unseen), "some subscriptions of 1 client") {
 			t.Errorf("%s: %d match, the first is %+v, not seen: %q", search, o.MatchingLost, c, o.Unseen)
 		}
+	}
+}
+
+func TestUnseenStreamsLeaveALossCertain(t *testing.T) {
+	s := SnapshotOf(Server{ID: "S", Now: noon, Vigil: true, Clients: []Client{closedAgo(time.Minute, "Stale Connection", subscriberTo("billing", "orders"))}})
+	s.Account = globalAccount
+	s.AskStreams(t.Context(), func(context.Context, Message) ([][]byte, error) { return nil, errors.New("forbidden") }, Home{}, "")
+	if o := NewSurvey(s, nil).Overview("", 1); o.Status != Critical || !strings.Contains(fmt.Sprint(o.Unseen), "(forbidden)") {
+		t.Errorf("%+v, not seen: %q", o.Findings, o.Unseen)
+	}
+	if a := NewAnswer("invoices", s.CopyForAnswers(), nil); a.Status != Unknown { // a stream may store them
+		t.Error(a.Text())
 	}
 }
 

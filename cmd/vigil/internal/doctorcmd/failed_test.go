@@ -3,6 +3,7 @@
 package doctorcmd
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -74,4 +75,21 @@ func TestPageAsksForNoStreamsWithoutJetStream(t *testing.T) {
 	if unseen := fmt.Sprint(snapshot.Unseen); strings.Contains(unseen, "the streams and consumers") {
 		t.Errorf("not seen: %s", unseen)
 	}
+}
+
+func TestPageWaitsOnlyOnceForASilentRequest(t *testing.T) {
+	var failed failedRequests
+	results := make(chan error, 1)
+	ask := failed.avoid(func(context.Context, doctor.Message) ([][]byte, error) { return nil, <-results }, nil)
+	results <- errSilent
+	for range 3 { // the later calls would block if they waited
+		if _, err := ask(t.Context(), doctor.Message{}); err != errSilent {
+			t.Fatal(err)
+		}
+	}
+	close(results)
+	testenv.Eventually(t, "an answer", func() bool {
+		_, err := ask(t.Context(), doctor.Message{})
+		return err == nil
+	})
 }
