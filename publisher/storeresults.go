@@ -53,14 +53,24 @@ func (q *storeQueue) fail(s *PendingStore, err error) {
 	q.finish(s, Stored{}, err)
 }
 
-// failMatching ends the messages for which match returns true.
-func (q *storeQueue) failMatching(why error, match func(*PendingStore) bool) {
+// failFirst ends the oldest message to a forbidden subject. The server refuses each later one, too.
+func (q *storeQueue) failFirst(why *PermissionError) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for s := range q.list.all() {
-		if match(s) {
+		if s.subject == why.Subject {
 			q.fail(s, s.explain(why))
+			return
 		}
+	}
+}
+
+// failAll ends all messages.
+func (q *storeQueue) failAll(why error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for s := range q.list.all() {
+		q.fail(s, s.explain(why))
 	}
 }
 

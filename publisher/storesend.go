@@ -102,6 +102,7 @@ func (q *storeQueue) rewind() {
 		t.cancel()
 	}
 	clear(q.trials)
+	clear(q.bySilent)
 	for _, l := range q.lanes {
 		l.parked = nil
 	}
@@ -113,7 +114,7 @@ func (q *storeQueue) rewind() {
 func (q *storeQueue) send() (space <-chan struct{}) {
 	for q.cursor != nil && q.hasOpenWindow() {
 		s := q.cursor
-		switch t := q.trials[s.subject]; {
+		switch t := q.findTrial(s); {
 		case s.state != waiting:
 		case t != nil:
 			t.hasOthers = true
@@ -178,6 +179,9 @@ func (q *storeQueue) receive(digits []byte, op *wire.Op) {
 		switch a := answerOf(op, ""); {
 		case !isFromStream && a.err == nil: // the reply of a plain subscriber
 		case s.state == sent:
+			if !isFromStream {
+				q.retryEarlier(s)
+			}
 			q.retry(s, a, ack.Stream)
 		default:
 			s.discard(a)

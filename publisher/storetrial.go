@@ -12,8 +12,10 @@ import (
 	"vigil/internal/fifo"
 )
 
-// trial is a message of StoreAsync in the loop of Store. The later messages to its subject wait for it.
+// trial is a message of StoreAsync in the loop of Store. The later messages to its subject wait for it. If a known stream
+// has not answered, all of that stream's messages wait, and keep their order.
 type trial struct {
+	silent    string      // that stream, as in PendingStore.holder; or ""
 	answers   *replyQueue // nil while it is parked
 	began     time.Time
 	cancel    context.CancelFunc
@@ -22,7 +24,7 @@ type trial struct {
 
 // lane has the trials that share maxRunning. A full stream can occupy its lane without end.
 type lane struct {
-	stream  string          // has refused the first attempts; empty without a refusal
+	stream  string          // has refused the first attempts, or is trial.silent; or ""
 	running int             // goroutines
 	parked  []*PendingStore // trials without a goroutine, in order; some may have got their result meanwhile
 }
@@ -37,8 +39,41 @@ func (s *PendingStore) hasLeftTrial() bool { return s.state != inTrial }
 func (q *storeQueue) retryOverdue(cause error) {
 	for s := range q.list.all() {
 		isOverdue := cause == client.ErrOverdue && s.round < q.round && s.number < q.oldestAcked
-		if s.state == sent && (isOverdue || q.trials[s.subject] != nil) {
+		if s.state == sent && (isOverdue || q.findTrial(s) != nil) {
 			q.retry(s, answer{err: client.ErrOverdue}, "")
+		}
+	}
+}
+
+// findTrial returns the trial for which s must wait, or nil. The caller holds mu.
+func (q *storeQueue) findTrial(s *PendingStore) *trial {
+	if t := q.trials[s.subject]; t != nil || len(q.bySilent) == 0 {
+		return t
+	}
+	return q.bySilent[q.holderOf(s)]
+}
+
+// holderOf returns PendingStore.holder. It searches all streams only once for a message. The caller holds mu.
+func (q *storeQueue) holderOf(s *PendingStore) string {
+	if s.holder == nil {
+		s.holder = new("")
+		if ids := q.p.streams.holders(s.subject); len(ids) == 1 {
+			*s.holder = string(ids[0].domain) + " " + ids[0].name
+		}
+	}
+	return *s.holder
+}
+
+// retryEarlier is called if s has found no stream. Earlier messages to its stream that have no answer may have gone to a dead
+// leader, and must be stored first. The caller holds mu.
+func (q *storeQueue) retryEarlier(s *PendingStore) {
+	if q.findTrial(s) != nil {
+		return
+	}
+	holder := q.holderOf(s)
+	for earlier := q.list.first; earlier != s; earlier = earlier.next {
+		if earlier.state == sent && (earlier.subject == s.subject || holder != "" && q.holderOf(earlier) == holder) {
+			q.retry(earlier, answer{err: client.ErrOverdue}, "")
 		}
 	}
 }
@@ -46,7 +81,8 @@ func (q *storeQueue) retryOverdue(cause error) {
 // retry starts a trial for a message in the state sent, or lets it wait. first is the outcome of its attempt, and stream
 // the source of that answer. The caller holds mu.
 func (q *storeQueue) retry(s *PendingStore, first answer, stream string) {
-	if t := q.trials[s.subject]; t != nil {
+	s.holder = nil // the stream may have been deleted
+	if t := q.findTrial(s); t != nil {
 		s.discard(first)
 		q.setState(s, waiting)
 		t.hasOthers = true
@@ -54,6 +90,10 @@ func (q *storeQueue) retry(s *PendingStore, first answer, stream string) {
 	}
 	t := &trial{began: time.Now(), cancel: func() {}}
 	q.trials[s.subject] = t
+	if stream == "" && q.holderOf(s) != "" {
+		stream = q.holderOf(s)
+		t.silent, q.bySilent[stream] = stream, t
+	}
 	q.setState(s, inTrial)
 	l := q.lanes[stream]
 	if l == nil {
@@ -146,6 +186,7 @@ func (q *storeQueue) removeTrial(s *PendingStore) {
 	t := q.trials[s.subject]
 	t.cancel()
 	delete(q.trials, s.subject)
+	delete(q.bySilent, t.silent)
 	if t.hasOthers {
 		q.cursor, q.window = q.list.first, minWindow
 	}
