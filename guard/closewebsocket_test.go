@@ -48,6 +48,17 @@ func TestHealthyWebSocketEndsInOrder(t *testing.T) {
 // A load balancer whose server is dead takes the data, and closes its side at the client's FIN.
 func TestWebSocketWithoutAnAnswerWarns(t *testing.T) {
 	t.Parallel()
+	for name, lastData := range map[string]string{
+		"nothing":                "",
+		"an earlier frame":       "\x82\x06PING\r\n",
+		"a shutdown's own frame": "\x88\x11\x03\xe9Server Shutdown",
+	} {
+		t.Run(name, func(t *testing.T) { closeAtDeadServer(t, lastData) })
+	}
+}
+
+// closeAtDeadServer lets the balancer pass on lastData after the client's close frame.
+func closeAtDeadServer(t *testing.T, lastData string) {
 	s := startServer(t, server.Options{Websocket: server.WebsocketOpts{
 		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoTLS: true, HandshakeTimeout: patience,
 	}})
@@ -63,6 +74,7 @@ func TestWebSocketWithoutAnAnswerWarns(t *testing.T) {
 		go io.Copy(client, backend)
 		_, _ = io.Copy(struct{ io.Writer }{backend}, client) // fails when the server is dead
 		_, _ = io.Copy(io.Discard, client)
+		_, _ = io.WriteString(client, lastData)
 	}()
 	nc, r := connectWith(t, "ws://"+balancer.Addr().String(), guard.Config{Heartbeat: never})
 	r.await(connection.EventConnected, 1)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
@@ -32,6 +33,29 @@ func TestOrderedSubscriptionAfterRestart(t *testing.T) {
 	b.Restart(t)
 	r.await(connection.EventResumed, 1)
 	publishAndExpect("after")
+}
+
+// A program may end with the status of LastError.
+func TestDeniedRequestLeavesNoError(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, server.Options{JetStream: true, StoreDir: t.TempDir(), NoAuthUser: "app", Users: []*server.User{{Username: "app",
+		Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.CONSUMER.INFO.>"}}}}}})
+	handled := make(chan error, 1)
+	onError := func(_ *nats.Conn, _ *nats.Subscription, err error) { handled <- err }
+	nc, r := connectWith(t, s.ClientURL(), guard.Config{Heartbeat: never}, nats.ReconnectWait(10*time.Millisecond), nats.ErrorHandler(onError))
+	js := testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(patience)))
+	testenv.MustGet[*nats.StreamInfo](t)(js.AddStream(&nats.StreamConfig{Name: "ORDERS"}))
+	testenv.MustGet[*nats.Subscription](t)(js.SubscribeSync("ORDERS", nats.OrderedConsumer()))
+	sent := nc.Stats().OutMsgs
+
+	testenv.Must(t, nc.ForceReconnect())
+	r.await(connection.EventResumed, 1)
+	testenv.Eventually(t, "the guard's request", func() bool { return nc.Stats().OutMsgs > sent })
+	testenv.Must(t, nc.FlushTimeout(patience))
+	testenv.Eventually(t, "no last error", func() bool { return nc.LastError() == nil })
+	if len(handled) > 0 {
+		t.Errorf("the program's handler has got %v", <-handled)
+	}
 }
 
 // A replacement of the consumer would repeat the old value, because this watch has no position yet.
