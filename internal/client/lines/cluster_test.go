@@ -90,6 +90,21 @@ func TestOwnOutageBehindOneAddress(t *testing.T) {
 	}
 }
 
+// The server has died in the outage, and the balancer passes on what it had received before.
+func TestOldDataOfABalancerIsNoRecovery(t *testing.T) {
+	forEachDriver(t, func(t *testing.T, d *driver) {
+		d.goStaleInCluster(connection.CauseHostGone)
+		d.wait(10 * time.Second)
+		d.find(serverAtA)
+		d.TCP, d.IsRecovering = connection.TCPEvidence{Known: true, Acked: 6}, true
+		d.tick()
+		d.wantNo(CloseOwn)
+		d.HasOnlyOldData = true
+		d.tick()
+		d.want(CloseOwn)
+	})
+}
+
 func TestLateAnswerAtOneAddressIsARestart(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster string
