@@ -102,9 +102,8 @@ func tryNATS(t *testing.T, url string, server *cluster.Server, options []nats.Op
 	return nc
 }
 
-func subscribeVigil(t *testing.T, r *receiver, url string, server *cluster.Server) {
-	config := subscriber.Config{Name: r.String(), PausedWait: r.pausedWait, OnEvent: r.events.Add}
-	var sub *subscriber.Subscriber
+// connectAt connects until HAProxy's round robin leads to the server. config needs a name.
+func connectAt(t *testing.T, url string, server *cluster.Server, config subscriber.Config) (sub *subscriber.Subscriber) {
 	testenv.Eventually(t, "a connection to the server that will fail", func() bool {
 		var err error
 		sub, err = subscriber.Connect(t.Context(), url, config)
@@ -116,6 +115,11 @@ func subscribeVigil(t *testing.T, r *receiver, url string, server *cluster.Serve
 		return true
 	})
 	t.Cleanup(func() { sub.Close() })
+	return sub
+}
+
+func subscribeVigil(t *testing.T, r *receiver, url string, server *cluster.Server) {
+	sub := connectAt(t, url, server, subscriber.Config{Name: r.String(), PausedWait: r.pausedWait, OnEvent: r.events.Add})
 	var options []subscriber.Option
 	if r.library == redundant {
 		options = append(options, subscriber.Redundant())

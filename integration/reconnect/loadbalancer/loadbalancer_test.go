@@ -16,7 +16,7 @@ import (
 	"vigil/internal/testenv"
 )
 
-func TestMain(m *testing.M) { cluster.Main(m, len(scenarios)) }
+func TestMain(m *testing.M) { cluster.Main(m, len(scenarios)+1) }
 
 const (
 	detection   = 2 * time.Second
