@@ -184,16 +184,19 @@ func compile(dir string, env ...string) error {
 // programs are the installed programs.
 var programs = []string{"vigil", "vigil-lab"}
 
-// textFiles has patterns for the files of the repository that the archives contain.
+// manualFiles has patterns for the manual and the changelog, which the archives and the Linux packages contain.
+var manualFiles = []string{"*.md", "docs/*.md", "docs/*.png", "docs/*.svg", "docs/*/*.md"}
+
+// textFiles has patterns for the other files of the repository that the archives contain.
 var textFiles = []string{
-	"LICENSE", "*.md", "docs/*.md", "docs/*.png", "docs/*.svg", "docs/*/*.md", "monitoring/*.yml", "monitoring/*.json",
+	"LICENSE", "monitoring/*.yml", "monitoring/*.json",
 	"doc.go", "integration/incident_test.go", "examples/*.md", "examples/*.y*ml", "examples/*/*.go", "examples/*/main.mjs", "examples/*/main.py", "examples/*/Dockerfile", "examples/*/package.json", "examples/*/requirements.txt",
 }
 
 // writeTexts writes the files that are the same on all systems into dir, and returns dir. These are
-// textFiles, and the manual pages and shell completions, which the programs print themselves.
+// manualFiles, textFiles, and the manual pages and shell completions, which the programs print themselves.
 func writeTexts(dir string) (string, error) {
-	for _, pattern := range textFiles {
+	for _, pattern := range slices.Concat(manualFiles, textFiles) {
 		files, err := fs.Glob(os.DirFS(root), pattern)
 		if err != nil {
 			return "", err

@@ -35,8 +35,6 @@ contents:
   - {src: "${DIR}/monitoring", dst: /usr/share/vigil/monitoring, type: tree, expand: true}
   - {src: "${DIR}/examples", dst: /usr/share/vigil/examples, type: tree, expand: true}
   - {src: "${DIR}/LICENSE", dst: /usr/share/doc/vigil/copyright, expand: true}
-  - {src: "${DIR}/*.md", dst: /usr/share/doc/vigil/, expand: true}
-  - {src: "${DIR}/docs", dst: /usr/share/doc/vigil/docs, type: tree, expand: true}
   - {src: "${DIR}/licenses", dst: /usr/share/doc/vigil/licenses, type: tree, expand: true}
 scripts:
   postinstall: postinstall.sh
