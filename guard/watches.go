@@ -44,7 +44,7 @@ func (g *guard) resumeWatches(c *transport.Conn) {
 				delete(open, sub)
 				continue
 			}
-			g.watches.asked.Store(&name)
+			g.watches.begin(g.client.Conn(), name)
 			_, err := sub.ConsumerInfo()
 			switch {
 			case err == nil:
@@ -67,15 +67,28 @@ func (g *guard) resumeWatches(c *transport.Conn) {
 type watchRequests struct {
 	asked    atomic.Pointer[string] // the consumer in the latest request
 	isDenied atomic.Bool            // the guard asks no more
+	earlier  atomic.Pointer[error]  // the program's own Conn.LastError, which a denial overwrites
 }
 
-// recordDenial reports whether err is the server's refusal of the latest request.
-func (w *watchRequests) recordDenial(err error) (isOwn bool) {
+// begin is called before the request for a consumer.
+func (w *watchRequests) begin(nc *nats.Conn, name string) {
+	none := new(error)
+	w.earlier.Store(none)
+	w.earlier.CompareAndSwap(none, new(nc.LastError())) // unless recordError has a later one
+	w.asked.Store(&name)
+}
+
+// recordError reports whether err is the server's refusal of the latest request. Conn.LastError then
+// returns the program's own error again.
+func (w *watchRequests) recordError(nc *nats.Conn, err error) (isOwn bool) {
 	name := w.asked.Load()
 	isOwn = name != nil && errors.Is(err, nats.ErrPermissionViolation) &&
 		strings.Contains(err.Error(), ".CONSUMER.INFO.") && strings.Contains(err.Error(), *name)
 	if isOwn {
 		w.isDenied.Store(true)
+		natsprivate.ReplaceError(nc, err, *w.earlier.Load())
+	} else {
+		w.earlier.Store(&err)
 	}
 	return isOwn
 }

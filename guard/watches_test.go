@@ -1,6 +1,7 @@
 package guard_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -36,26 +37,39 @@ func TestOrderedSubscriptionAfterRestart(t *testing.T) {
 }
 
 // A program may end with the status of LastError.
-func TestDeniedRequestLeavesNoError(t *testing.T) {
+func TestDeniedRequestLeavesTheLastError(t *testing.T) {
 	t.Parallel()
+	t.Run("none", func(t *testing.T) { reconnectWithDenial(t, "allowed") })
+	t.Run("the program's own", func(t *testing.T) { reconnectWithDenial(t, "secret") })
+}
+
+// reconnectWithDenial publishes to subject before the guard's request.
+func reconnectWithDenial(t *testing.T, subject string) {
 	s := startServer(t, server.Options{JetStream: true, StoreDir: t.TempDir(), NoAuthUser: "app", Users: []*server.User{{Username: "app",
-		Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.CONSUMER.INFO.>"}}}}}})
-	handled := make(chan error, 1)
-	onError := func(_ *nats.Conn, _ *nats.Subscription, err error) { handled <- err }
-	nc, r := connectWith(t, s.ClientURL(), guard.Config{Heartbeat: never}, nats.ReconnectWait(10*time.Millisecond), nats.ErrorHandler(onError))
+		Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.CONSUMER.INFO.>", "secret"}}}}}})
+	onError := func(_ *nats.Conn, _ *nats.Subscription, err error) {
+		if !strings.Contains(err.Error(), "secret") {
+			t.Errorf("the program's handler has got %v", err)
+		}
+	}
+	published := make(chan struct{})
+	awaitPublish := func(int) time.Duration { <-published; return 0 }
+	nc, r := connectWith(t, s.ClientURL(), guard.Config{Heartbeat: never}, nats.CustomReconnectDelay(awaitPublish), nats.ErrorHandler(onError))
 	js := testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(patience)))
 	testenv.MustGet[*nats.StreamInfo](t)(js.AddStream(&nats.StreamConfig{Name: "ORDERS"}))
 	testenv.MustGet[*nats.Subscription](t)(js.SubscribeSync("ORDERS", nats.OrderedConsumer()))
 	sent := nc.Stats().OutMsgs
 
 	testenv.Must(t, nc.ForceReconnect())
+	testenv.Must(t, nc.Publish(subject, nil))
+	close(published)
 	r.await(connection.EventResumed, 1)
-	testenv.Eventually(t, "the guard's request", func() bool { return nc.Stats().OutMsgs > sent })
+	testenv.Eventually(t, "the guard's request", func() bool { return nc.Stats().OutMsgs > sent+1 })
 	testenv.Must(t, nc.FlushTimeout(patience))
-	testenv.Eventually(t, "no last error", func() bool { return nc.LastError() == nil })
-	if len(handled) > 0 {
-		t.Errorf("the program's handler has got %v", <-handled)
-	}
+	testenv.Eventually(t, "the program's last error", func() bool {
+		err := nc.LastError()
+		return subject == "allowed" && err == nil || err != nil && strings.Contains(err.Error(), subject)
+	})
 }
 
 // A replacement of the consumer would repeat the old value, because this watch has no position yet.

@@ -10,17 +10,22 @@ import (
 	"vigil/connection"
 	"vigil/internal/client"
 	"vigil/internal/fifo"
+	"vigil/internal/jsapi"
 )
 
 // trial is a message of StoreAsync in the loop of Store. The later messages to its subject wait for it. If a known stream
-// has not answered, all of that stream's messages wait, and keep their order.
+// has not answered, all of that stream's messages wait for up to maxStreamHold, and so keep their order.
 type trial struct {
 	silent    string      // that stream, as in PendingStore.holder; or ""
+	isTooOld  bool        // maxStreamHold has passed
 	answers   *replyQueue // nil while it is parked
 	began     time.Time
 	cancel    context.CancelFunc
 	hasOthers bool // later messages wait for it
 }
+
+// maxStreamHold outlasts an election. A subject can also be silent for good, if it was removed or a leaf connection denies it.
+const maxStreamHold = jsapi.ElectionTimeout
 
 // lane has the trials that share maxRunning. A full stream can occupy its lane without end.
 type lane struct {
@@ -50,14 +55,35 @@ func (q *storeQueue) findTrial(s *PendingStore) *trial {
 	if t := q.trials[s.subject]; t != nil || len(q.bySilent) == 0 {
 		return t
 	}
-	return q.bySilent[q.holderOf(s)]
+	if t := q.bySilent[q.holderOf(s)]; t != nil && !t.isTooOld {
+		return t
+	}
+	return nil
+}
+
+// streamToHold returns the stream whose messages would wait for a new trial of s, or "". The caller holds mu.
+func (q *storeQueue) streamToHold(s *PendingStore) string {
+	if holder := q.holderOf(s); q.bySilent[holder] == nil {
+		return holder
+	}
+	return ""
+}
+
+// endHold releases the other subjects of the stream of t.
+func (q *storeQueue) endHold(t *trial) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.bySilent[t.silent] == t {
+		t.isTooOld = true
+		q.sendWaiting(t)
+	}
 }
 
 // holderOf returns PendingStore.holder. It searches all streams only once for a message. The caller holds mu.
 func (q *storeQueue) holderOf(s *PendingStore) string {
 	if s.holder == nil {
 		s.holder = new("")
-		if ids := q.p.streams.holders(s.subject); len(ids) == 1 {
+		if ids := q.p.streams.listedHolders(s.subject); len(ids) == 1 {
 			*s.holder = string(ids[0].domain) + " " + ids[0].name
 		}
 	}
@@ -70,7 +96,7 @@ func (q *storeQueue) retryEarlier(s *PendingStore) {
 	if q.findTrial(s) != nil {
 		return
 	}
-	holder := q.holderOf(s)
+	holder := q.streamToHold(s)
 	for earlier := q.list.first; earlier != s; earlier = earlier.next {
 		if earlier.state == sent && (earlier.subject == s.subject || holder != "" && q.holderOf(earlier) == holder) {
 			q.retry(earlier, answer{err: client.ErrOverdue}, "")
@@ -90,9 +116,10 @@ func (q *storeQueue) retry(s *PendingStore, first answer, stream string) {
 	}
 	t := &trial{began: time.Now(), cancel: func() {}}
 	q.trials[s.subject] = t
-	if stream == "" && q.holderOf(s) != "" {
+	if stream == "" && q.streamToHold(s) != "" {
 		stream = q.holderOf(s)
 		t.silent, q.bySilent[stream] = stream, t
+		time.AfterFunc(maxStreamHold, func() { q.endHold(t) })
 	}
 	q.setState(s, inTrial)
 	l := q.lanes[stream]
@@ -187,6 +214,11 @@ func (q *storeQueue) removeTrial(s *PendingStore) {
 	t.cancel()
 	delete(q.trials, s.subject)
 	delete(q.bySilent, t.silent)
+	q.sendWaiting(t)
+}
+
+// sendWaiting makes run look again at the messages that have waited for t. The caller holds mu.
+func (q *storeQueue) sendWaiting(t *trial) {
 	if t.hasOthers {
 		q.cursor, q.window = q.list.first, minWindow
 	}

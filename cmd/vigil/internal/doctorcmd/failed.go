@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"vigil/internal/doctor"
 )
@@ -23,7 +24,21 @@ type failedRequests struct {
 
 type failure struct {
 	err         error
+	at          time.Time
 	isRepeating atomic.Bool
+}
+
+// maxSilenceAge is how long an unanswered request counts. The next refresh may come much later, when the server answers again.
+const maxSilenceAge = 15 * time.Second
+
+// find returns the failure of a request, or nil.
+func (f *failedRequests) find(subject string) *failure {
+	known, _ := f.bySubject.Load(subject)
+	last, _ := known.(*failure)
+	if last != nil && errors.Is(last.err, errSilent) && time.Since(last.at) > maxSilenceAge {
+		return nil
+	}
+	return last
 }
 
 // avoid returns an Ask for which these requests fail at once. It repeats a refused one after the user's permissions have
@@ -35,8 +50,7 @@ func (f *failedRequests) avoid(ask doctor.Ask, user *doctor.User) doctor.Ask {
 		f.bySubject.Clear()
 	}
 	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
-		if known, ok := f.bySubject.Load(m.Subject); ok {
-			last := known.(*failure)
+		if last := f.find(m.Subject); last != nil {
 			if errors.Is(last.err, errSilent) && last.isRepeating.CompareAndSwap(false, true) {
 				go f.record(ctx, ask, m) // ends with the limit of silence; nothing waits for it
 			}
@@ -54,7 +68,7 @@ func (f *failedRequests) avoid(ask doctor.Ask, user *doctor.User) doctor.Ask {
 func (f *failedRequests) record(ctx context.Context, ask doctor.Ask, m doctor.Message) ([][]byte, error) {
 	answers, err := ask(context.WithoutCancel(ctx), m)
 	if _, isForbidden := errors.AsType[forbiddenError](err); isForbidden || errors.Is(err, errSilent) {
-		f.bySubject.Store(m.Subject, &failure{err: err})
+		f.bySubject.Store(m.Subject, &failure{err: err, at: time.Now()})
 	} else {
 		f.bySubject.Delete(m.Subject)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -78,18 +80,26 @@ func TestPageAsksForNoStreamsWithoutJetStream(t *testing.T) {
 }
 
 func TestPageWaitsOnlyOnceForASilentRequest(t *testing.T) {
-	var failed failedRequests
-	results := make(chan error, 1)
-	ask := failed.avoid(func(context.Context, doctor.Message) ([][]byte, error) { return nil, <-results }, nil)
-	results <- errSilent
-	for range 3 { // the later calls would block if they waited
-		if _, err := ask(t.Context(), doctor.Message{}); err != errSilent {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		var failed failedRequests
+		results := make(chan error, 1)
+		ask := failed.avoid(func(context.Context, doctor.Message) ([][]byte, error) { return nil, <-results }, nil)
+		expect := func(want error) {
+			t.Helper()
+			if _, err := ask(t.Context(), doctor.Message{}); err != want {
+				t.Fatalf("got %v, want %v", err, want)
+			}
 		}
-	}
-	close(results)
-	testenv.Eventually(t, "an answer", func() bool {
-		_, err := ask(t.Context(), doctor.Message{})
-		return err == nil
+		results <- errSilent
+		expect(errSilent)
+		expect(errSilent) // it would block if it waited
+		results <- nil    // for the repeat in the background
+		synctest.Wait()
+		results <- errSilent
+		expect(errSilent)
+
+		time.Sleep(time.Minute)
+		results <- nil
+		expect(nil)
 	})
 }
