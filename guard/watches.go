@@ -1,8 +1,10 @@
 package guard
 
 import (
+	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +48,9 @@ func (g *guard) resumeWatches(c *transport.Conn) {
 			}
 			g.watches.begin(g.client.Conn(), name)
 			_, err := sub.ConsumerInfo()
+			if !errors.Is(err, nats.ErrTimeout) && !errors.Is(err, context.DeadlineExceeded) { // so no denial can follow
+				g.watches.asked.Delete(name)
+			}
 			switch {
 			case err == nil:
 				delete(open, sub)
@@ -63,27 +68,35 @@ func (g *guard) resumeWatches(c *transport.Conn) {
 }
 
 // watchRequests hides from the program that its login may not ask for a consumer. A watch does not
-// need that permission.
+// need that permission. Only a handler that runs before the denial's turn can still see it in Conn.LastError.
 type watchRequests struct {
-	asked    atomic.Pointer[string] // the consumer in the latest request
-	isDenied atomic.Bool            // the guard asks no more
-	earlier  atomic.Pointer[error]  // the program's own Conn.LastError, which a denial overwrites
+	asked    sync.Map              // the consumers in requests without an answer; a slow handler can delay their denials
+	isDenied atomic.Bool           // the guard asks no more
+	earlier  atomic.Pointer[error] // the program's own Conn.LastError, which a denial overwrites
 }
 
 // begin is called before the request for a consumer.
 func (w *watchRequests) begin(nc *nats.Conn, name string) {
-	none := new(error)
-	w.earlier.Store(none)
-	w.earlier.CompareAndSwap(none, new(nc.LastError())) // unless recordError has a later one
-	w.asked.Store(&name)
+	before := w.earlier.Load()
+	if last := nc.LastError(); !w.isDenial(last) {
+		w.earlier.CompareAndSwap(before, &last) // unless recordError has a later one
+	}
+	w.asked.Store(name, nil)
 }
 
-// recordError reports whether err is the server's refusal of the latest request. Conn.LastError then
-// returns the program's own error again.
+// isDenial reports whether err is the server's refusal of such a request.
+func (w *watchRequests) isDenial(err error) (isOwn bool) {
+	if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), ".CONSUMER.INFO.") {
+		for name := range w.asked.Range {
+			isOwn = isOwn || strings.Contains(err.Error(), name.(string))
+		}
+	}
+	return isOwn
+}
+
+// recordError returns isDenial. After a denial, Conn.LastError returns the program's own error again.
 func (w *watchRequests) recordError(nc *nats.Conn, err error) (isOwn bool) {
-	name := w.asked.Load()
-	isOwn = name != nil && errors.Is(err, nats.ErrPermissionViolation) &&
-		strings.Contains(err.Error(), ".CONSUMER.INFO.") && strings.Contains(err.Error(), *name)
+	isOwn = w.isDenial(err)
 	if isOwn {
 		w.isDenied.Store(true)
 		natsprivate.ReplaceError(nc, err, *w.earlier.Load())

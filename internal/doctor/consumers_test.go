@@ -55,6 +55,19 @@ func TestOrderedReaders(t *testing.T) {
 	}
 }
 
+// Between two calls of Fetch, a reader has only its inbox for replies.
+func TestConnectedOrderedReaderIsNotReplaced(t *testing.T) {
+	const config = `"num_pending":5,"config":{"ack_policy":"none","mem_storage":true}`
+	for inbox, want := range map[string]Level{"_INBOX.oldProcess120000000001.*": Warning, "_INBOX.newProcess120000000001.*": Note} {
+		s := withConsumers(t, "", `{"name":"oldProcess120000000002_1","created":"2026-01-02T03:00:00Z",`+config+`}`,
+			`{"name":"newProcess120000000002_1","created":"2026-01-02T03:01:00Z","num_waiting":1,`+config+`}`)
+		s.Servers[0].Clients = []Client{{CID: 1, Subs: []Subscription{{Subject: inbox}}}}
+		if r := Diagnose("pos.v1", "", s, nil); r.Status != want {
+			t.Errorf("%s:\n%s", inbox, r.Text())
+		}
+	}
+}
+
 func TestExpiringBacklogAndPause(t *testing.T) {
 	s := withConsumers(t, `,"max_age":10000000000`, `{"name":"dead","num_pending":5}`, `{"name":"held","paused":true}`)
 	o := NewSurvey(s, nil).Overview("", 1)

@@ -94,7 +94,8 @@ func (s *Snapshot) openInboxes() []openInbox {
 		for i := range server.Clients {
 			c := &server.Clients[i]
 			for _, sub := range c.Subs {
-				if id := sub.Subject[strings.LastIndexByte(sub.Subject, '.')+1:]; c.Stop == nil && len(id) > processIDLength {
+				inbox := strings.TrimSuffix(sub.Subject, ".*") // the inbox for replies has a wildcard
+				if id := inbox[strings.LastIndexByte(inbox, '.')+1:]; c.Stop == nil && len(id) > processIDLength {
 					inboxes = append(inboxes, openInbox{id, c.Start})
 				}
 			}
@@ -104,17 +105,24 @@ func (s *Snapshot) openInboxes() []openInbox {
 	return inboxes
 }
 
-// hasConnectedReader reports whether the process that has created c still has the inbox that it made next. Its reader
-// is then slow, hangs or is cut off. later are the ordered consumers that follow c by readerID.
+// hasConnectedReader reports whether the process that has created c is still connected. Its reader is then slow, hangs or is
+// cut off. If that process has a later reader, c needs its own inbox. later are the ordered consumers that follow c by readerID.
 func (d *diagnosis) hasConnectedReader(c reportedConsumer, later []reportedConsumer) bool {
 	if d.inboxes == nil {
 		d.inboxes = d.current.openInboxes()
 	}
-	i, _ := slices.BinarySearchFunc(d.inboxes, c.readerID(), func(in openInbox, id string) int { return cmp.Compare(in.id, id) })
-	if i == len(d.inboxes) {
-		return false
+	process := c.Name[:min(len(c.Name), processIDLength)]
+	inboxFrom := func(id string) (in openInbox, isOfProcess bool) {
+		i, _ := slices.BinarySearchFunc(d.inboxes, id, func(in openInbox, id string) int { return cmp.Compare(in.id, id) })
+		if i == len(d.inboxes) {
+			return in, false
+		}
+		return d.inboxes[i], d.inboxes[i].id[:processIDLength] == process
 	}
-	next := d.inboxes[i]
-	isOfLaterReader := len(later) > 0 && later[0].readerID() < next.id
-	return strings.HasPrefix(c.Name, next.id[:processIDLength]) && !next.connected.After(c.Created) && !isOfLaterReader
+	if len(later) == 0 || !strings.HasPrefix(later[0].Name, process) {
+		_, isConnected := inboxFrom(process)
+		return isConnected
+	}
+	next, isOfProcess := inboxFrom(c.readerID())
+	return isOfProcess && next.id < later[0].readerID() && !next.connected.After(c.Created)
 }

@@ -15,64 +15,80 @@ import (
 // forbiddenError is the error of ask if the user has no permission for the request.
 type forbiddenError struct{ error }
 
-// failedRequests remembers the page's requests that were refused or got no answer. The server would log a violation for each
-// repetition, or each refresh would wait.
+// failedRequests remembers the page's requests that were refused or got no answer in time. The server would log a violation
+// for each repetition, or each refresh would wait.
 type failedRequests struct {
+	askPatiently doctor.Ask // has no limit of silence
+
 	rules     string   // the permissions with which they were sent
 	bySubject sync.Map // of *failure
 }
 
+// failure has the latest result of such a request.
 type failure struct {
+	request     string   // the pages of a list have the same subject
+	answers     [][]byte // they came late
 	err         error
-	at          time.Time
+	slowAt      time.Time // zero if the request is forbidden
 	isRepeating atomic.Bool
 }
 
-// maxSilenceAge is how long an unanswered request counts. The next refresh may come much later, when the server answers again.
-const maxSilenceAge = 15 * time.Second
+const (
+	// If a stream's server is dead, nats-server sends the list of the other streams after 4 s. That is late, but within repeatTimeout.
+	lateAnswer, repeatTimeout = time.Second, 6 * time.Second
+	// maxSlowAge is how long a slow request counts. The next refresh may come much later, when the server answers again.
+	maxSlowAge = 15 * time.Second
+)
 
-// find returns the failure of a request, or nil.
-func (f *failedRequests) find(subject string) *failure {
-	known, _ := f.bySubject.Load(subject)
-	last, _ := known.(*failure)
-	if last != nil && errors.Is(last.err, errSilent) && time.Since(last.at) > maxSilenceAge {
-		return nil
-	}
-	return last
-}
-
-// avoid returns an Ask for which these requests fail at once. It repeats a refused one after the user's permissions have
-// changed, and an unanswered one in the background. user may be nil. Goroutines can use the Ask at the same time, but only one
-// may call avoid.
+// avoid returns an Ask for which these requests return their latest result at once. It repeats a refused one after the user's
+// permissions have changed, and a slow one in the background. user may be nil. Goroutines can use the Ask at the same time,
+// but only one may call avoid.
 func (f *failedRequests) avoid(ask doctor.Ask, user *doctor.User) doctor.Ask {
 	if rules := rulesText(permissionsOf(user).Publish); user != nil && rules != f.rules {
 		f.rules = rules
 		f.bySubject.Clear()
 	}
 	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
-		if last := f.find(m.Subject); last != nil {
-			if errors.Is(last.err, errSilent) && last.isRepeating.CompareAndSwap(false, true) {
-				go f.record(ctx, ask, m) // ends with the limit of silence; nothing waits for it
-			}
+		known, _ := f.bySubject.Load(m.Subject)
+		switch last, _ := known.(*failure); {
+		case last == nil:
+		case last.slowAt.IsZero():
 			return nil, last.err
+		case time.Since(last.slowAt) <= maxSlowAge && m.Data == last.request:
+			f.startRepeat(m, last)
+			return last.answers, last.err
 		}
 		if err := context.Cause(ctx); err != nil {
 			return nil, err
 		}
-		return f.record(ctx, ask, m)
+		answers, err := ask(context.WithoutCancel(ctx), m) // a browser can give up before the limit of silence
+		if _, isForbidden := errors.AsType[forbiddenError](err); isForbidden {
+			f.bySubject.Store(m.Subject, &failure{err: err})
+		} else if errors.Is(err, errSilent) {
+			slow := &failure{request: m.Data, err: err, slowAt: time.Now()}
+			f.bySubject.Store(m.Subject, slow)
+			f.startRepeat(m, slow)
+		}
+		return answers, err
 	}
 }
 
-// record sends a request, and remembers whether it fails. It ignores the end of ctx: a browser can give up before the limit
-// of silence.
-func (f *failedRequests) record(ctx context.Context, ask doctor.Ask, m doctor.Message) ([][]byte, error) {
-	answers, err := ask(context.WithoutCancel(ctx), m)
-	if _, isForbidden := errors.AsType[forbiddenError](err); isForbidden || errors.Is(err, errSilent) {
-		f.bySubject.Store(m.Subject, &failure{err: err, at: time.Now()})
-	} else {
-		f.bySubject.Delete(m.Subject)
+// startRepeat sends a slow request again, unless that is in progress.
+func (f *failedRequests) startRepeat(m doctor.Message, last *failure) {
+	if last.isRepeating.Swap(true) {
+		return
 	}
-	return answers, err
+	go func() { // ends after repeatTimeout; nothing waits for it
+		ctx, cancel := context.WithTimeout(context.Background(), repeatTimeout)
+		defer cancel()
+		began := time.Now()
+		answers, err := f.askPatiently(ctx, m)
+		if time.Since(began) < lateAnswer {
+			f.bySubject.Delete(m.Subject)
+		} else {
+			f.bySubject.Store(m.Subject, &failure{request: m.Data, answers: answers, err: err, slowAt: time.Now()})
+		}
+	}()
 }
 
 func permissionsOf(user *doctor.User) doctor.Permissions {

@@ -79,27 +79,36 @@ func TestPageAsksForNoStreamsWithoutJetStream(t *testing.T) {
 	}
 }
 
-func TestPageWaitsOnlyOnceForASilentRequest(t *testing.T) {
+func TestPageWaitsOnlyOnceForASlowRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var failed failedRequests
-		results := make(chan error, 1)
-		ask := failed.avoid(func(context.Context, doctor.Message) ([][]byte, error) { return nil, <-results }, nil)
-		expect := func(want error) {
-			t.Helper()
-			if _, err := ask(t.Context(), doctor.Message{}); err != want {
-				t.Fatalf("got %v, want %v", err, want)
+		const limit = 2 * time.Second
+		delay := 4 * time.Second // of the server
+		list := [][]byte{[]byte("list")}
+		failed := failedRequests{askPatiently: func(context.Context, doctor.Message) ([][]byte, error) {
+			time.Sleep(delay)
+			return list, nil
+		}}
+		ask := failed.avoid(func(context.Context, doctor.Message) ([][]byte, error) {
+			if delay > limit {
+				time.Sleep(limit)
+				return nil, errSilent
 			}
+			return nil, nil
+		}, nil)
+		refreshAfter := func(pause, wantWait time.Duration, wantAnswers int, wantErr error) {
+			t.Helper()
+			time.Sleep(pause)
+			began := time.Now()
+			answers, err := ask(t.Context(), doctor.Message{})
+			if time.Since(began) != wantWait || len(answers) != wantAnswers || err != wantErr {
+				t.Fatalf("after %v: %q, %v", time.Since(began), answers, err)
+			}
+			synctest.Wait()
 		}
-		results <- errSilent
-		expect(errSilent)
-		expect(errSilent) // it would block if it waited
-		results <- nil    // for the repeat in the background
-		synctest.Wait()
-		results <- errSilent
-		expect(errSilent)
-
-		time.Sleep(time.Minute)
-		results <- nil
-		expect(nil)
+		refreshAfter(0, limit, 0, errSilent)
+		refreshAfter(time.Second, 0, 0, errSilent)
+		refreshAfter(5*time.Second, 0, 1, nil) // the late answer
+		delay = 0
+		refreshAfter(time.Minute, 0, 0, nil) // not the old one
 	})
 }
