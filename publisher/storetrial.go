@@ -2,6 +2,7 @@ package publisher
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -29,7 +30,7 @@ const maxStreamHold = jsapi.ElectionTimeout
 
 // lane has the trials that share maxRunning. A full stream can occupy its lane without end.
 type lane struct {
-	stream  string          // has refused the first attempts, or is trial.silent; or ""
+	stream  string          // has refused the first attempts, or lists their subjects; or ""
 	running int             // goroutines
 	parked  []*PendingStore // trials without a goroutine, in order; some may have got their result meanwhile
 }
@@ -117,10 +118,11 @@ func (q *storeQueue) retry(s *PendingStore, first answer, stream string) {
 	t := &trial{began: time.Now(), cancel: func() {}}
 	q.trials[s.subject] = t
 	if stream == "" && q.streamToHold(s) != "" {
-		stream = q.holderOf(s)
-		t.silent, q.bySilent[stream] = stream, t
+		t.silent = q.holderOf(s)
+		q.bySilent[t.silent] = t
 		time.AfterFunc(maxStreamHold, func() { q.endHold(t) })
 	}
+	stream = cmp.Or(stream, q.holderOf(s))
 	q.setState(s, inTrial)
 	l := q.lanes[stream]
 	if l == nil {
@@ -154,6 +156,11 @@ func (q *storeQueue) startTrial(l *lane, s *PendingStore, began time.Time) {
 	call := q.p.newStoreCall(ctx, &Msg{Subject: s.subject, Data: content[s.headerSize:]}, content[:s.headerSize])
 	call.reply, call.answers, call.receipt, call.began = string(q.appendReply(nil, s)), t.answers, s.receipt, began
 	call.isAsync, call.isOverdue = true, true
+	call.othersWait = func() bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return len(l.parked) > 0
+	}
 	t.cancel = cancel
 	l.running++
 	go func() { // Ends with its result, or in rewind. Nothing waits for it.
@@ -164,7 +171,12 @@ func (q *storeQueue) startTrial(l *lane, s *PendingStore, began time.Time) {
 		if q.isSealed || errors.Is(err, connection.ErrClosed) {
 			return
 		}
-		if q.trials[s.subject] == t {
+		switch {
+		case q.trials[s.subject] != t:
+		case err == errTurnIsOver:
+			cancel()
+			t.answers, l.parked = nil, append(l.parked, s)
+		default:
 			q.endTrial(s, t, stored, err)
 		}
 		q.startParked(l, err)
