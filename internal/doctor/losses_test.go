@@ -101,7 +101,8 @@ func TestReturnMustLastAMinute(t *testing.T) {
 	const s, ended = time.Second, "Client Closed"
 	billing, pod := subscriberTo("billing", "orders"), subscriberTo("pod-2", "orders")
 	stale, drained := closedAgo(300*s, "Stale Connection", billing), subscriberTo("billing")
-	drained.OutMsgs = 1
+	publisher := subscriberTo("billing")
+	publisher.InMsgs = 1
 	for _, tc := range []struct {
 		name        string
 		clients     []Client
@@ -115,7 +116,7 @@ func TestReturnMustLastAMinute(t *testing.T) {
 		{"it returns, and ends", []Client{stale, lasting(200*s, 100*s, ended, billing)}, Note, 1, 0},
 		{"it returns, and a tool runs", []Client{stale, lasting(200*s, 100*s, ended, billing), lasting(50*s, 45*s, ended, billing)}, Note, 1, 0},
 		{"it returns, and drains", []Client{stale, lasting(200*s, 100*s, ended, drained)}, Note, 1, 0},
-		{"a publisher with its name ends", []Client{stale, lasting(200*s, 100*s, ended, subscriberTo("billing"))}, Critical, 0, 0},
+		{"a publisher with its name ends", []Client{stale, lasting(200*s, 100*s, ended, publisher)}, Critical, 0, 0},
 		{"a new pod ends", []Client{stale, lasting(200*s, 100*s, ended, pod)}, Note, 1, 0},
 		{"a stream's reader returns, and ends", []Client{closedAgo(300*s, "Stale Connection", subscriberTo("billing", "_INBOX.a")),
 			lasting(200*s, 100*s, ended, subscriberTo("billing", "_INBOX.b"))}, Note, 1, 0},
