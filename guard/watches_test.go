@@ -60,7 +60,9 @@ func reconnectWithDenial(t *testing.T, subject string) {
 	testenv.MustGet[*nats.Subscription](t)(js.SubscribeSync("ORDERS", nats.OrderedConsumer()))
 	sent := nc.Stats().OutMsgs
 
-	testenv.Must(t, nc.ForceReconnect())
+	// Not ForceReconnect: after it, nats.go 1.44 does not buffer the message.
+	testenv.Must(t, s.DisconnectClientByID(testenv.MustGet[uint64](t)(nc.GetClientID())))
+	r.await(connection.EventLost, 1)
 	testenv.Must(t, nc.Publish(subject, nil))
 	close(published)
 	r.await(connection.EventResumed, 1)
