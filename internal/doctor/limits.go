@@ -55,7 +55,7 @@ func (q quota) String() string { return formatSize(q.used) + " of " + formatSize
 // assumedSize is the size of the next message of an empty stream, whose account may be full of other streams.
 const assumedSize = 1 << 10
 
-// manyJobs is the number of jobs from which their average size is taken for that of the next one.
+// manyJobs is the number of jobs from which the next one is assumed to have their average size.
 const manyJobs = 10
 
 // streamSpace has a stream's limits and their usage.
