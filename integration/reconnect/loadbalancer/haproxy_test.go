@@ -67,7 +67,7 @@ func haproxyConfig(servers cluster.Cluster) string {
 }
 
 // startHAProxy returns a URL for each of the clients. HAProxy gets its own host, because Vigil recognises a proxy on loopback.
-func startHAProxy(t *testing.T, program string, servers cluster.Cluster) (urls []string) {
+func startHAProxy(t *testing.T, program string, servers cluster.Cluster) (urls []string, site *fault.Site) {
 	site, err := fault.NewSite(fault.PacketsDropped)
 	testenv.Must(t, err)
 	t.Cleanup(func() { testenv.Must(t, site.Close()) })
@@ -94,5 +94,5 @@ func startHAProxy(t *testing.T, program string, servers cluster.Cluster) (urls [
 	for i := range clients {
 		urls = append(urls, "nats://"+addr(firstPort+i))
 	}
-	return urls
+	return urls, site
 }

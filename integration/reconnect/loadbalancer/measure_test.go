@@ -122,7 +122,7 @@ func measure(t *testing.T, haproxy string, s scenario) (results []result) {
 		servers.AwaitAnnounced()
 	}
 	failing := servers[0]
-	urls := startHAProxy(t, haproxy, servers)
+	urls, _ := startHAProxy(t, haproxy, servers)
 	latest := startPublisher(t, servers[1])
 	receivers := startReceivers(t, urls, failing)
 	for _, r := range receivers {

@@ -25,7 +25,7 @@ func TestServerDiesInAnOutageOfTheClient(t *testing.T) {
 	haproxy := findHAProxy(t)
 	t.Parallel()
 	servers := cluster.Start(t, cluster.Config{RouteSettings: "no_advertise: true"})
-	url := startHAProxy(t, haproxy, servers)[0]
+	urls, _ := startHAProxy(t, haproxy, servers)
 	site := testenv.MustGet[*fault.Site](t)(fault.NewSite(fault.PacketsDropped))
 	t.Cleanup(func() { testenv.Must(t, site.Close()) })
 	host := testenv.MustGet[*fault.Host](t)(site.Host())
@@ -39,7 +39,7 @@ func TestServerDiesInAnOutageOfTheClient(t *testing.T) {
 	var orders, numbers atomic.Int64
 	testenv.MustGet[*nats.Subscription](t)(servers[1].Local.Subscribe("orders", func(*nats.Msg) { orders.Add(1) }))
 	var events eventlog.Log
-	sub := connectAt(t, url, servers[0], subscriber.Config{Name: "shop", Dial: dial, OnEvent: events.Add})
+	sub := connectAt(t, urls[0], servers[0], subscriber.Config{Name: "shop", Dial: dial, OnEvent: events.Add})
 	testenv.MustGet[*subscriber.Subscription](t)(sub.SubscribeFunc(subject, func(*subscriber.Msg) { numbers.Add(1) }))
 	pub := testenv.MustGet[*publisher.Publisher](t)(publisher.From(sub))
 	startPublisher(t, servers[1])
@@ -57,5 +57,47 @@ func TestServerDiesInAnOutageOfTheClient(t *testing.T) {
 	testenv.Must(t, site.Mend())
 	if !testenv.Poll(func() bool { return orders.Load() == held }) {
 		t.Errorf("%d of %d orders have arrived\n%v", orders.Load(), held, &events)
+	}
+}
+
+// The proxy holds no messages back, so all that its client publishes during the wait would go to the dead server.
+func TestProxyLeavesAServerThatDiedInTheOutage(t *testing.T) {
+	haproxy := findHAProxy(t)
+	t.Parallel()
+	servers := cluster.Start(t, cluster.Config{RouteSettings: "no_advertise: true"})
+	urls, balancer := startHAProxy(t, haproxy, servers)
+	var r receiver
+	var nc *nats.Conn
+	testenv.Eventually(t, "a connection to the server that will fail", func() bool {
+		nc = tryProxy(t, &r, urls[0], servers[0], []nats.Option{nats.MaxReconnects(-1)})
+		return nc != nil
+	})
+	t.Cleanup(nc.Close)
+	var orders atomic.Int64
+	testenv.MustGet[*nats.Subscription](t)(servers[1].Local.Subscribe("orders", func(*nats.Msg) { orders.Add(1) }))
+	publishUntilOneArrives := func() (sent int) {
+		before := orders.Load()
+		testenv.Eventually(t, "an order", func() bool {
+			testenv.Must(t, nc.Publish("orders", nil))
+			sent++
+			time.Sleep(100 * time.Millisecond) // the rate of the orders
+			return orders.Load() > before
+		})
+		return sent
+	}
+	publishUntilOneArrives()
+
+	const outage = 20 * time.Second
+	testenv.Must(t, balancer.Cut(fault.Both))
+	end := time.Now().Add(outage)
+	r.events.Next(t, connection.EventLost)
+	testenv.Must(t, servers[0].Site.Vanish())
+	time.Sleep(time.Until(end)) // the length of the fault
+	testenv.Must(t, balancer.Mend())
+	// A wait as long as the outage would cost over 200 orders.
+	if lost := publishUntilOneArrives() - 1; lost >= 150 {
+		t.Errorf("%d orders were lost after the outage\n%v", lost, &r.events)
+	} else {
+		t.Logf("%d orders were lost after the outage", lost)
 	}
 }

@@ -105,6 +105,36 @@ func TestOldDataOfABalancerIsNoRecovery(t *testing.T) {
 	})
 }
 
+func TestWaitOfAProxyWithoutSubscriptions(t *testing.T) {
+	acknowledged := connection.TCPEvidence{Known: true, Acked: 6}
+	for name, c := range map[string]struct {
+		onlyPublishes bool
+		answer        Server
+		tcp           connection.TCPEvidence
+		leaves        bool
+	}{
+		"the balancer has all data":  {true, serverAtA, acknowledged, true},
+		"data is unacknowledged":     {true, serverAtA, connection.TCPEvidence{Known: true, Acked: 6, Unacked: 1}, false},
+		"data is unsent":             {true, serverAtA, connection.TCPEvidence{Known: true, Acked: 6, Unsent: 1}, false},
+		"the kernel has no evidence": {true, serverAtA, connection.TCPEvidence{}, false},
+		"the same server answers":    {true, serverA, acknowledged, false},
+		"the client subscribes":      {false, serverAtA, acknowledged, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := connect(t, library)
+			d.OnlyPublishes = c.onlyPublishes
+			d.goStaleInCluster(connection.CauseHostGone)
+			d.wait(28 * time.Second)
+			d.find(c.answer)
+			d.TCP = c.tcp
+			d.wait(3 * time.Second)
+			d.wantNo(CloseOwn)
+			d.find(c.answer) // the first answer is too old by now
+			wantEqual(t, "the line is closed", indexOf(d.actions, CloseOwn) >= 0, c.leaves)
+		})
+	}
+}
+
 func TestLateAnswerAtOneAddressIsARestart(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster string
