@@ -55,6 +55,15 @@ func TestOrderedReaders(t *testing.T) {
 	}
 }
 
+func TestOrderedReadersThatStartTogether(t *testing.T) {
+	const reader = `{"name":%q,"created":"2026-01-02T03:%sZ","delivered":{"last_active":"2026-01-02T03:%sZ"},"num_pending":5,"num_waiting":%d,
+		"config":{"ack_policy":"none","mem_storage":true}}`
+	s := withConsumers(t, "", fmt.Sprintf(reader, "billing", "02:00", "03:00", 0), fmt.Sprintf(reader, "search", "02:03", "04:05", 1))
+	if r := Diagnose("pos.v1", "", s, nil); r.Status != Warning || !strings.HasPrefix(r.Summary, "consumer billing ") {
+		t.Error(r.Text())
+	}
+}
+
 // Between two calls of Fetch, a reader has only its inbox for replies.
 func TestConnectedOrderedReaderIsNotReplaced(t *testing.T) {
 	const config = `"num_pending":5,"config":{"ack_policy":"none","mem_storage":true}`

@@ -82,6 +82,13 @@ func (s streamSpace) refusal(name string) *Finding {
 		}
 		return &Finding{Level: level, Kind: kindStream, Text: fmt.Sprintf("stream %s %s new messages: %s", name, verb, why), Remedy: remedy}
 	}
+	holdsJobs := s.Retention == "workqueue" && s.messages >= manyJobs
+	sizeNote := func(q quota) string {
+		if holdsJobs && !q.isReached() {
+			return "; only a job below the average size may still fit"
+		}
+		return ""
+	}
 	shrink := "remove messages"
 	if s.Retention == "workqueue" { // all its messages are unfinished jobs
 		shrink = "let workers finish jobs"
@@ -90,19 +97,18 @@ func (s streamSpace) refusal(name string) *Finding {
 	keepsOld := s.Discard == "new"
 	mayReplace := s.MaxPerSubject > 0 // a full stream still accepts a message that replaces one with its subject
 	own := quota{s.bytes, s.MaxBytes}
-	holdsJobs := s.Retention == "workqueue" && s.messages >= manyJobs
 	switch {
 	case s.Sealed:
 		return finding(true, "it is sealed", "store the subject in another stream")
 	case keepsOld && s.MaxMessages > 0 && s.messages >= s.MaxMessages:
 		return finding(!mayReplace, "it has reached max_msgs with "+units.Count(s.messages, "message")+", and discard is new", makeRoom)
 	case keepsOld && s.messages > 0 && own.lacks(s.nextSize()):
-		return finding((own.isReached() || holdsJobs) && !mayReplace, "it uses "+own.String()+" (max_bytes), and discard is new", makeRoom)
+		return finding((own.isReached() || holdsJobs) && !mayReplace, "it uses "+own.String()+" (max_bytes), and discard is new"+sizeNote(own), makeRoom)
 	case s.server.isReached(): // the last message may end above this limit
 		remedy := "free space on the server, raise that limit if you have set one, or " + shrink // it may be the disk's size
 		return finding(s.server.used > s.server.limit || holdsJobs, "the streams of its server use "+s.server.String(), remedy)
 	case s.account.lacks(s.nextSize() * max(s.Replicas, 1)):
-		return finding(s.account.isReached() || holdsJobs, "the streams of its account use "+s.account.String(), makeRoom)
+		return finding(s.account.isReached() || holdsJobs, "the streams of its account use "+s.account.String()+sizeNote(s.account), makeRoom)
 	}
 	return nil
 }

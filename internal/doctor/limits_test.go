@@ -52,6 +52,7 @@ func TestStreamLimits(t *testing.T) {
 		{`"discard":"new","max_bytes":1000`, "", Critical, "max_bytes"},
 		{`"discard":"new","max_bytes":1099`, "", Warning, "max_bytes"},
 		{`"discard":"new","max_bytes":1099,"retention":"workqueue"`, "", Critical, "refuses"},
+		{`"discard":"new","max_bytes":1099,"retention":"workqueue"`, "", Critical, "only a job below the average size may still fit"},
 		{`"retention":"workqueue"`, `"storage":1000,"limits":{"max_storage":1099}`, Critical, "refuses"},
 		{`"sealed":true`, "", Critical, "sealed"},
 		{`"storage":"memory"`, `"storage":1000,"limits":{"max_storage":1000}`, Note, "no problem"},

@@ -77,7 +77,7 @@ func TestPageListsManyStreamsOfADistantServer(t *testing.T) {
 		ask := func(_ context.Context, m Message) ([][]byte, error) {
 			time.Sleep(roundTrip)
 			page := listPage{Total: 1, Consumers: []Consumer{{Name: "reader"}}}
-			if m.Subject == streamListAPI {
+			if m.Subject == StreamListAPI {
 				page = listPage{Total: count, Streams: make([]Stream, count)}
 			}
 			text, err := json.Marshal(page)

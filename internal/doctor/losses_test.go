@@ -135,6 +135,26 @@ func TestReturnMustLastAMinute(t *testing.T) {
 	}
 }
 
+func TestOtherProgramThatDrainsIsNoReturn(t *testing.T) {
+	const s, ended = time.Second, "Client Closed"
+	for name, tc := range map[string]struct {
+		name     string
+		from, to time.Duration
+	}{
+		"an unnamed job on its machine": {"", 200 * s, 100 * s},
+		"a copy that has ended before":  {"billing", 500 * s, 310 * s},
+	} {
+		lost := lasting(600*s, 300*s, "Slow Consumer (Pending Bytes)", subscriberTo(tc.name, "orders"))
+		lost.OutMsgs = 1 // so nats-server hides its last sign of life
+		other := lasting(tc.from, tc.to, ended, subscriberTo(tc.name))
+		lost.CID, other.CID = 1, 2
+		o := NewSurvey(SnapshotOf(Server{ID: "S", Now: noon, Clients: []Client{lost, other}}), nil).Overview("", 1)
+		if o.Status != Critical || o.Losses[0].Back != 0 {
+			t.Errorf("%s: %s, %+v", name, o.Summary, o.Losses)
+		}
+	}
+}
+
 func TestSearchFindsALostClient(t *testing.T) {
 	var clients []Client
 	for i := range 5 * maxLosses {

@@ -53,7 +53,9 @@ func (d *diagnosis) markReplaced(consumers map[string]reportedConsumer) map[stri
 		}
 	}
 	earliestSuccessor := func(c reportedConsumer) time.Time {
-		return moment.Max(c.Created, c.Delivered.Time.Add(-maxDeployOverlap))
+		run := max(c.Delivered.Time.Sub(c.Created), 0)
+		// Programs that start together do not replace each other.
+		return moment.Max(c.Created.Add(run/10), c.Delivered.Time.Add(-maxDeployOverlap))
 	}
 	for filters, candidates := range idle {
 		slices.SortFunc(candidates, func(a, b reportedConsumer) int {

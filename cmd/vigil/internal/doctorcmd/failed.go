@@ -21,12 +21,11 @@ type failedRequests struct {
 	askPatiently doctor.Ask // has no limit of silence
 
 	rules     string   // the permissions with which they were sent
-	bySubject sync.Map // of *failure
+	byMessage sync.Map // of *failure; the pages of a list have the same subject
 }
 
 // failure has the latest result of such a request.
 type failure struct {
-	request     string   // the pages of a list have the same subject
 	answers     [][]byte // they came late
 	err         error
 	slowAt      time.Time // zero if the request is forbidden
@@ -46,15 +45,15 @@ const (
 func (f *failedRequests) avoid(ask doctor.Ask, user *doctor.User) doctor.Ask {
 	if rules := rulesText(permissionsOf(user).Publish); user != nil && rules != f.rules {
 		f.rules = rules
-		f.bySubject.Clear()
+		f.byMessage.Clear()
 	}
 	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
-		known, _ := f.bySubject.Load(m.Subject)
+		known, _ := f.byMessage.Load(m)
 		switch last, _ := known.(*failure); {
 		case last == nil:
 		case last.slowAt.IsZero():
 			return nil, last.err
-		case time.Since(last.slowAt) <= maxSlowAge && m.Data == last.request:
+		case time.Since(last.slowAt) <= maxSlowAge:
 			f.startRepeat(m, last)
 			return last.answers, last.err
 		}
@@ -63,10 +62,10 @@ func (f *failedRequests) avoid(ask doctor.Ask, user *doctor.User) doctor.Ask {
 		}
 		answers, err := ask(context.WithoutCancel(ctx), m) // a browser can give up before the limit of silence
 		if _, isForbidden := errors.AsType[forbiddenError](err); isForbidden {
-			f.bySubject.Store(m.Subject, &failure{err: err})
+			f.byMessage.Store(m, &failure{err: err})
 		} else if errors.Is(err, errSilent) {
-			slow := &failure{request: m.Data, err: err, slowAt: time.Now()}
-			f.bySubject.Store(m.Subject, slow)
+			slow := &failure{err: err, slowAt: time.Now()}
+			f.byMessage.Store(m, slow)
 			f.startRepeat(m, slow)
 		}
 		return answers, err
@@ -83,10 +82,13 @@ func (f *failedRequests) startRepeat(m doctor.Message, last *failure) {
 		defer cancel()
 		began := time.Now()
 		answers, err := f.askPatiently(ctx, m)
-		if time.Since(began) < lateAnswer {
-			f.bySubject.Delete(m.Subject)
-		} else {
-			f.bySubject.Store(m.Subject, &failure{request: m.Data, answers: answers, err: err, slowAt: time.Now()})
+		switch {
+		case time.Since(began) < lateAnswer:
+			f.byMessage.Delete(m)
+		case m.Subject == doctor.StreamListAPI:
+			f.byMessage.Store(m, &failure{answers: answers, err: err, slowAt: time.Now()})
+		default: // if two snapshots had the same list of consumers, these would look stuck
+			f.byMessage.Store(m, &failure{err: last.err, slowAt: time.Now()})
 		}
 	}()
 }

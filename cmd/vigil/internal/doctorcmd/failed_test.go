@@ -82,7 +82,7 @@ func TestPageAsksForNoStreamsWithoutJetStream(t *testing.T) {
 func TestPageWaitsOnlyOnceForASlowRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 2 * time.Second
-		delay := 4 * time.Second // of the server
+		delay := 5500 * time.Millisecond // of the server
 		list := [][]byte{[]byte("list")}
 		failed := failedRequests{askPatiently: func(context.Context, doctor.Message) ([][]byte, error) {
 			time.Sleep(delay)
@@ -98,16 +98,25 @@ func TestPageWaitsOnlyOnceForASlowRequest(t *testing.T) {
 		refreshAfter := func(pause, wantWait time.Duration, wantAnswers int, wantErr error) {
 			t.Helper()
 			time.Sleep(pause)
-			began := time.Now()
-			answers, err := ask(t.Context(), doctor.Message{})
-			if time.Since(began) != wantWait || len(answers) != wantAnswers || err != wantErr {
-				t.Fatalf("after %v: %q, %v", time.Since(began), answers, err)
+			for _, m := range []doctor.Message{
+				{Subject: doctor.StreamListAPI, Data: `{"offset":0}`},
+				{Subject: doctor.StreamListAPI, Data: `{"offset":256}`},
+				{Subject: "$JS.API.CONSUMER.LIST.orders"},
+			} {
+				if m.Subject != doctor.StreamListAPI && wantAnswers > 0 { // old consumers would look stuck
+					wantAnswers, wantErr = 0, errSilent
+				}
+				began := time.Now()
+				answers, err := ask(t.Context(), m)
+				if time.Since(began) != wantWait || len(answers) != wantAnswers || err != wantErr {
+					t.Fatalf("%v, after %v: %q, %v", m, time.Since(began), answers, err)
+				}
 			}
 			synctest.Wait()
 		}
 		refreshAfter(0, limit, 0, errSilent)
 		refreshAfter(time.Second, 0, 0, errSilent)
-		refreshAfter(5*time.Second, 0, 1, nil) // the late answer
+		refreshAfter(6*time.Second, 0, 1, nil) // the late answer
 		delay = 0
 		refreshAfter(time.Minute, 0, 0, nil) // not the old one
 	})
