@@ -106,27 +106,30 @@ func TestOldDataOfABalancerIsNoRecovery(t *testing.T) {
 }
 
 func TestWaitOfAProxyWithoutSubscriptions(t *testing.T) {
-	acknowledged := connection.TCPEvidence{Known: true, Acked: 6}
+	type tcp = connection.TCPEvidence
 	for name, c := range map[string]struct {
-		onlyPublishes bool
-		answer        Server
-		tcp           connection.TCPEvidence
-		leaves        bool
+		hasSubs, isRecovering bool
+		answer                Server
+		tcp                   tcp
+		leaves                bool
 	}{
-		"the balancer has all data":  {true, serverAtA, acknowledged, true},
-		"data is unacknowledged":     {true, serverAtA, connection.TCPEvidence{Known: true, Acked: 6, Unacked: 1}, false},
-		"data is unsent":             {true, serverAtA, connection.TCPEvidence{Known: true, Acked: 6, Unsent: 1}, false},
-		"the kernel has no evidence": {true, serverAtA, connection.TCPEvidence{}, false},
-		"the same server answers":    {true, serverA, acknowledged, false},
-		"the client subscribes":      {false, serverAtA, acknowledged, false},
+		"the balancer has all data":  {answer: serverAtA, tcp: tcp{Known: true, Acked: 6}, leaves: true},
+		"its window has closed":      {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unsent: 1, ZeroWindow: true}},
+		"a steady flow":              {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unacked: 1, SinceData: time.Minute}, isRecovering: true, leaves: true},
+		"a backlog is uploaded":      {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unsent: 1, SinceData: time.Minute}, isRecovering: true},
+		"data has arrived":           {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unacked: 1}, isRecovering: true},
+		"nothing is acknowledged":    {answer: serverAtA, tcp: tcp{Known: true, Unacked: 1}},
+		"the kernel has no evidence": {answer: serverAtA},
+		"the same server answers":    {answer: serverA, tcp: tcp{Known: true, Acked: 6}},
+		"the client subscribes":      {answer: serverAtA, tcp: tcp{Known: true, Acked: 6}, hasSubs: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := connect(t, library)
-			d.OnlyPublishes = c.onlyPublishes
+			d.OnlyPublishes = !c.hasSubs
 			d.goStaleInCluster(connection.CauseHostGone)
 			d.wait(28 * time.Second)
 			d.find(c.answer)
-			d.TCP = c.tcp
+			d.TCP, d.IsRecovering = c.tcp, c.isRecovering
 			d.wait(3 * time.Second)
 			d.wantNo(CloseOwn)
 			d.find(c.answer) // the first answer is too old by now
