@@ -23,6 +23,7 @@ type trial struct {
 	began     time.Time
 	cancel    context.CancelFunc
 	hasOthers bool // later messages wait for it
+	wasAway   bool // storeCall.wasAway of its earlier turns
 }
 
 // maxStreamHold outlasts an election. A subject can also be silent for good, if it was removed or a leaf connection denies it.
@@ -30,7 +31,7 @@ const maxStreamHold = jsapi.ElectionTimeout
 
 // lane has the trials that share maxRunning. A full stream can occupy its lane without end.
 type lane struct {
-	stream  string          // has refused the first attempts, or lists their subjects; or ""
+	stream  string          // has refused the first attempts, or is trial.silent; or ""
 	running int             // goroutines
 	parked  []*PendingStore // trials without a goroutine, in order; some may have got their result meanwhile
 }
@@ -122,7 +123,7 @@ func (q *storeQueue) retry(s *PendingStore, first answer, stream string) {
 		q.bySilent[t.silent] = t
 		time.AfterFunc(maxStreamHold, func() { q.endHold(t) })
 	}
-	stream = cmp.Or(stream, q.holderOf(s))
+	stream = cmp.Or(stream, t.silent) // a lane for each of many silent streams would flood the server
 	q.setState(s, inTrial)
 	l := q.lanes[stream]
 	if l == nil {
@@ -155,7 +156,7 @@ func (q *storeQueue) startTrial(l *lane, s *PendingStore, began time.Time) {
 	t, content := q.trials[s.subject], bytes.Clone(*s.content) // the trial may outlast the result
 	call := q.p.newStoreCall(ctx, &Msg{Subject: s.subject, Data: content[s.headerSize:]}, content[:s.headerSize])
 	call.reply, call.answers, call.receipt, call.began = string(q.appendReply(nil, s)), t.answers, s.receipt, began
-	call.isAsync, call.isOverdue = true, true
+	call.isAsync, call.isOverdue, call.wasAway = true, true, t.wasAway
 	call.othersWait = func() bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -175,7 +176,7 @@ func (q *storeQueue) startTrial(l *lane, s *PendingStore, began time.Time) {
 		case q.trials[s.subject] != t:
 		case err == errTurnIsOver:
 			cancel()
-			t.answers, l.parked = nil, append(l.parked, s)
+			t.answers, t.wasAway, l.parked = nil, call.wasAway, append(l.parked, s)
 		default:
 			q.endTrial(s, t, stored, err)
 		}
