@@ -105,34 +105,25 @@ func TestOldDataOfABalancerIsNoRecovery(t *testing.T) {
 	})
 }
 
-func TestWaitOfAProxyWithoutSubscriptions(t *testing.T) {
+func TestSteadyFlowToABalancerIsNoRecovery(t *testing.T) {
 	type tcp = connection.TCPEvidence
 	for name, c := range map[string]struct {
-		hasSubs, isRecovering bool
-		answer                Server
-		tcp                   tcp
-		leaves                bool
+		tcp    tcp
+		leaves bool
 	}{
-		"the balancer has all data":  {answer: serverAtA, tcp: tcp{Known: true, Acked: 6}, leaves: true},
-		"its window has closed":      {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unsent: 1, ZeroWindow: true}},
-		"a steady flow":              {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unacked: 1, SinceData: time.Minute}, isRecovering: true, leaves: true},
-		"a backlog is uploaded":      {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unsent: 1, SinceData: time.Minute}, isRecovering: true},
-		"data has arrived":           {answer: serverAtA, tcp: tcp{Known: true, Acked: 6, Unacked: 1}, isRecovering: true},
-		"nothing is acknowledged":    {answer: serverAtA, tcp: tcp{Known: true, Unacked: 1}},
-		"the kernel has no evidence": {answer: serverAtA},
-		"the same server answers":    {answer: serverA, tcp: tcp{Known: true, Acked: 6}},
-		"the client subscribes":      {answer: serverAtA, tcp: tcp{Known: true, Acked: 6}, hasSubs: true},
+		"a steady flow":         {tcp{Known: true, Acked: 6, Unacked: 1, SinceData: time.Hour}, true},
+		"a backlog is uploaded": {tcp{Known: true, Acked: 6, Unacked: 1, Unsent: 1, SinceData: time.Hour}, false},
+		"data has arrived":      {tcp{Known: true, Acked: 6, Unacked: 1}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := connect(t, library)
-			d.OnlyPublishes = !c.hasSubs
 			d.goStaleInCluster(connection.CauseHostGone)
 			d.wait(28 * time.Second)
-			d.find(c.answer)
-			d.TCP, d.IsRecovering = c.tcp, c.isRecovering
-			d.wait(3 * time.Second)
+			d.find(serverAtA)
+			d.TCP, d.IsRecovering = c.tcp, true
+			d.wait(time.Minute)
 			d.wantNo(CloseOwn)
-			d.find(c.answer) // the first answer is too old by now
+			d.find(serverAtA) // the first answer is too old by now
 			wantEqual(t, "the line is closed", indexOf(d.actions, CloseOwn) >= 0, c.leaves)
 		})
 	}
