@@ -32,16 +32,25 @@ func TestAccounting(t *testing.T) {
 	}
 	for i := range count {
 		seed := max(*firstSeed, 1) + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
-				random := rand.New(rand.NewPCG(uint64(seed), 0))
-				w := newWorld(t, p, randomSetup(random))
-				w.note("repeat with -run TestAccounting -accounting.seed %d", seed)
-				newSchedule(w, random).run()
-				w.finish()
-			})
-		})
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSchedule(t, seed, false) })
+		t.Run(fmt.Sprint(seed, ",setback"), func(t *testing.T) { runSchedule(t, seed, true) })
 	}
+}
+
+// runSchedule runs one schedule. With hasSetback, the stream also loses its end.
+func runSchedule(t *testing.T, seed int, hasSetback bool) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		random := rand.New(rand.NewPCG(uint64(seed), 0))
+		s := randomSetup(random)
+		if hasSetback {
+			s.setback = oneOf(random, byPowerLoss, byPowerLoss, byRestore)
+			s.isWorkers = s.isDurable && random.IntN(3) == 0
+		}
+		w := newWorld(t, p, s)
+		w.note("repeat with -run TestAccounting -accounting.seed %d", seed)
+		newSchedule(w, random).run()
+		w.finish()
+	})
 }
 
 func oneOf[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
@@ -76,7 +85,7 @@ type hindrance struct{ begin, end func() }
 func newSchedule(w *world, random *rand.Rand) *schedule {
 	s := &schedule{w: w, random: random}
 	s.changes = append(someOf(random, s.purge, s.deleteOne), s.publish, s.publish)
-	if random.IntN(8) == 0 {
+	if random.IntN(8) == 0 && !w.isWorkers {
 		s.changes = append(s.changes, w.createAgain)
 	}
 	if random.IntN(2) == 0 {
@@ -111,7 +120,12 @@ func (s *schedule) run() {
 	}
 	s.start()
 	s.w.beforeConsumer = nil
-	for range 2 + s.random.IntN(5) {
+	rounds := 2 + s.random.IntN(5)
+	for round := range rounds {
+		if s.w.setback != "" && (round == rounds/2 || s.random.IntN(4) == 0) {
+			s.loseEnd()
+			continue
+		}
 		s.changeStream(s.random.IntN(2))
 		var active []hindrance
 		for range min(1+s.random.IntN(2), len(s.hindrances)) {

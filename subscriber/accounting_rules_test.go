@@ -16,21 +16,26 @@ import (
 //  2. An event admits each loss: with a count that includes it, with an error, or as "unknown".
 //  3. NoneMissed is true.
 //  4. Dropped is never too high, and "unknown" needs a removal.
+//
+// Workers has no order and no reports, so it must only handle each message that the stream has at the
+// end. After the stream has lost its end, a reader may repeat messages, except Replay after a power loss.
 
 const never time.Duration = math.MaxInt64
 
 // message is a message in the model of the stream.
 type message struct {
 	id, firstID         int // firstID is that of sequence 1 in the same stream
+	seq                 int
 	subject             string
 	storedAt, removedAt time.Duration
 	// isFleeting is set if a limit removed the message at once, while the reader was connected. The
 	// server may never have offered it, so a reader of one subject cannot distinguish it from others.
 	isFleeting bool
+	isUndone   bool // the stream has lost it with its end
+	isHidden   bool // a consumer was ahead of it, and no running program had that position
 }
 
-func (m *message) seq() int       { return m.id - m.firstID + 1 }
-func (m *message) String() string { return fmt.Sprint(m.seq()) }
+func (m *message) String() string { return fmt.Sprint(m.seq) }
 
 // handling is a call of the handler.
 type handling struct {
@@ -55,9 +60,10 @@ func (r report) capacity() int {
 
 // run is the record of one program, from Connect to its end.
 type run struct {
-	firstID int // of the stream at its start
-	handled []handling
-	reports []report
+	firstID  int // of the stream at its start
+	handled  []handling
+	reports  []report
+	setbacks []setbackOfRun
 
 	connectedAt       time.Duration // of the latest connection
 	disturbedAt       time.Duration // the latest fault of its link; negative without one
@@ -106,6 +112,20 @@ func (r *reading) reports() (all []report) {
 	return all
 }
 
+func (r *reading) hasHandled(m *message) bool {
+	return slices.ContainsFunc(r.runs, func(run *run) bool { return run.hasHandled(m.id) })
+}
+
+// mayRepeat reports whether the reader may begin again at an earlier message at this time.
+func (r *reading) mayRepeat(at time.Duration) bool {
+	return at >= r.world.wentBackAt && (r.isDurable || r.setback == byRestore)
+}
+
+// isOlder reports whether the message has the reader's subject, but is before its start.
+func (r *reading) isOlder(m *message) bool {
+	return m.id < r.firstID && (r.subject == "s.*" || r.subject == m.subject)
+}
+
 // isFor reports whether the reader has subscribed to the message.
 func (r *reading) isFor(m *message) bool {
 	wasGone := r.from == fromBeginning && m.removedAt <= r.startedAt
@@ -129,9 +149,8 @@ func (r *reading) passedBy(m *message) (*run, time.Duration) {
 func (r *reading) lost() (lost []*message) {
 	hasEnded := r.runs[len(r.runs)-1].endingAt != never
 	for _, m := range r.world.messages {
-		isHandled := slices.ContainsFunc(r.runs, func(run *run) bool { return run.hasHandled(m.id) })
 		passer, _ := r.passedBy(m)
-		if r.isFor(m) && !isHandled && (passer != nil || !hasEnded) {
+		if r.isFor(m) && !r.hasHandled(m) && !m.isUndone && !m.isHidden && (passer != nil || !hasEnded) {
 			lost = append(lost, m)
 		}
 	}
@@ -146,8 +165,13 @@ func (r *reading) isExcused(m *message) bool {
 
 func (r *reading) violations() []string {
 	lost := r.lost()
+	if r.isWorkers {
+		hasEnded := r.runs[len(r.runs)-1].endingAt != never // a new consumer runs its jobs
+		kept := slices.DeleteFunc(lost, func(m *message) bool { return hasEnded || m.removedAt <= r.world.now() })
+		return violation("rule 1: the jobs %v have not run", kept)
+	}
 	toAdmit := slices.DeleteFunc(slices.Clone(lost), r.isExcused)
-	return slices.Concat(r.checkOrder(), r.checkSkipped(lost), r.checkAdmitted(toAdmit), r.checkNewStreams(), r.checkProofs(toAdmit), r.checkAlarms())
+	return slices.Concat(r.checkOrder(), r.checkSkipped(lost), r.checkAdmitted(toAdmit), r.checkNewStreams(), r.checkProofs(toAdmit), r.checkSetbacks(), r.checkAlarms())
 }
 
 func violation(format string, messages []*message) []string {
@@ -164,6 +188,10 @@ func (r *reading) checkOrder() []string {
 		for _, h := range run.handled {
 			m, earlier := r.world.messages[h.id], handledBy[h.id]
 			switch {
+			case m.isUndone && h.at > m.removedAt: // it has no place in the stream's order
+				continue
+			case r.mayRepeat(h.at) && (earlier != nil || r.isOlder(m) || m.isHidden):
+				continue
 			case !r.isFor(m):
 				foreign = append(foreign, m)
 			case earlier == run, earlier != nil && !earlier.mayBeUnacked(h.id):
@@ -220,7 +248,7 @@ func (r *reading) checkNewStreams() []string {
 		switch {
 		case hasReadNew && !hasError && !run.isKilled:
 			return []string{"rule 2: a run has read a new stream, and no event has an error"}
-		case hasError && !run.isStreamReplaced:
+		case hasError && !run.isStreamReplaced && r.world.wentBackAt >= run.endedAt:
 			return []string{"rule 4: an event has an error, but the stream is the same"}
 		}
 	}
@@ -259,7 +287,7 @@ func (r *reading) checkAlarms() []string {
 			if most := r.mayCount(i, e.at); sum > most {
 				return []string{fmt.Sprintf("rule 4: at %v a run has counted %d messages, and lacks only %d", e.at, sum, most)}
 			}
-			if !e.NoneMissed && !hasRemoved && !run.isStreamReplaced && e.at < run.endingAt {
+			if !e.NoneMissed && !hasRemoved && !run.isStreamReplaced && e.at < r.world.wentBackAt && e.at < run.endingAt {
 				return []string{fmt.Sprintf("rule 4: %q, but the stream has removed nothing", e.Event)}
 			}
 		}
@@ -272,6 +300,9 @@ func (r *reading) checkAlarms() []string {
 // reported, or has handled without a certain ack.
 func (r *reading) mayCount(index int, at time.Duration) (count int) {
 	first, run := r.firstID, r.runs[index]
+	if r.mayRepeat(at) { // it may pass each removed message again
+		return math.MaxInt
+	}
 	for _, earlier := range r.runs[:index] {
 		for _, h := range earlier.handled {
 			if !earlier.mayBeUnacked(h.id) {

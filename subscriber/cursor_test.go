@@ -180,7 +180,7 @@ func TestCursorWhenCreatedChanges(t *testing.T) {
 		return &jsapi.Stream{Created: time.Unix(created, 0), State: jsapi.StreamState{Messages: lastSeq, FirstSeq: 1, LastSeq: lastSeq, FirstTime: time.Unix(first, 0)}}
 	}
 	deliver := func(c *cursor, stored int64) deliveryKind {
-		c.consumerStarted(&jsapi.Consumer{Name: "c"}, time.Time{})
+		c.consumerStarted(&jsapi.Consumer{Name: "c", NumPending: 1}, time.Time{})
 		return c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 11, Stored: stored * 1e9}, "", time.Time{})
 	}
 	for name, tc := range map[string]struct {
@@ -222,6 +222,11 @@ func TestCursorProvesNothingAfterAReusedSequence(t *testing.T) {
 		if late {
 			c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 6, Times: 1}, "", time.Time{})
 		}
+		if config := c.consumerConfig(stream, time.Time{}); !c.needsRestart || config.DeliverPolicy != jsapi.DeliverTime {
+			t.Errorf("with a late message %v, the next consumer is %+v", late, config)
+		}
+		c.consumerStarted(&jsapi.Consumer{Name: "c"}, time.Time{})
+		c.endCheck(c.beginCheck(time.Time{}), stream, time.Time{})
 		reports := c.takeReports(time.Time{})
 		if len(reports) != 1 || reports[0].noneMissed {
 			t.Errorf("with a late message %v: %+v", late, reports)

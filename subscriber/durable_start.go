@@ -11,10 +11,9 @@ import (
 	"vigil/subscriber/internal/jsclient"
 )
 
-// existingConsumer returns the durable consumer with the name of this subscription, or nil. If
-// Durable's own consumer would skip messages, it deletes that, and returns nil. It may update
+// findDurable returns the durable consumer with the name of this subscription, or nil. It may update
 // stream.
-func (r *replay) existingConsumer(
+func (r *replay) findDurable(
 	ctx context.Context, caller jsclient.Caller, stream *jsapi.Stream,
 ) (*jsapi.Consumer, error) {
 	if !r.opts.isDurable {
@@ -29,24 +28,34 @@ func (r *replay) existingConsumer(
 		return nil, err
 	case consumer == nil && wasForeign: // its owner may be replacing it
 		return nil, fmt.Errorf("%w; %s", deletedError(r.opts.durable), jsclient.RepeatWarning)
-	case consumer == nil:
-		return nil, nil
+	case consumer != nil && consumer.IsAheadOf(stream) && !r.source.IsMadeByDurable(&consumer.Config):
+		return nil, refuseAhead(consumer, stream)
 	}
-	isOwn := r.source.IsMadeByDurable(&consumer.Config)
+	return consumer, nil
+}
+
+// deleteIfSkipping deletes Durable's own consumer if that would skip messages. It returns the consumer
+// that stays, or nil.
+func (r *replay) deleteIfSkipping(
+	ctx context.Context, caller jsclient.Caller, stream *jsapi.Stream, consumer *jsapi.Consumer, end *endVerdict,
+) (*jsapi.Consumer, error) {
+	if consumer == nil || !r.source.IsMadeByDurable(&consumer.Config) {
+		return consumer, nil
+	}
 	isAhead := consumer.IsAheadOf(stream)
 	r.mu.Lock()
 	wouldSkip := r.cursor.wouldSkip(stream, consumer)
 	r.mu.Unlock()
-	switch {
-	case isAhead && !isOwn:
-		return nil, refuseAhead(consumer, stream)
-	case !isOwn || !isAhead && !wouldSkip:
+	if !isAhead && !wouldSkip && !end.isSkippedBy(consumer) {
 		return consumer, nil
 	}
 	if err := r.source.DeleteDurable(ctx, caller, stream.Config.Name); err != nil {
 		return nil, err
 	}
-	if !wouldSkip {
+	switch {
+	case end.kind == endLost:
+		end.firstNew = min(end.firstNew, consumer.FinishedTo()+1) // older messages may be unfinished
+	case !wouldSkip:
 		r.mu.Lock()
 		r.cursor.continueAtEnd(stream, aheadError(consumer, stream))
 		r.mu.Unlock()

@@ -130,7 +130,7 @@ func (c *cursor) hasOverrun(d *jsapi.Delivery, now time.Time) bool {
 
 // checkReady records whether the consumer would now deliver a new message at once.
 func (c *cursor) checkReady(now time.Time) {
-	if c.awaited > 0 && !c.hasPending && len(c.unacked.unhandled) == 0 {
+	if c.awaited > 0 && !c.hasPending && len(c.unacked.unhandled) == 0 && c.missing.size == 0 {
 		c.readiness.resume(now)
 	}
 }
@@ -153,6 +153,9 @@ func (c *cursor) follow(p jsapi.Position, now time.Time) {
 	c.reclaim.countOthers(unseen)
 	c.nextDelivery += unseen
 	c.passTo(p.Stream, unseen, now)
+	if unseen > 0 {
+		c.readiness.interrupt(now) // until the ack of that delivery
+	}
 	if len(c.unacked.unhandled) > 0 {
 		return // it may wait for our ack
 	}
@@ -179,7 +182,10 @@ func (c *cursor) endBacklog(now time.Time) {
 	if c.catchUp.phase != awaitsBacklog || mayLackEnd {
 		return
 	}
-	c.stopExpectingLast()
+	if c.lastAgain == mustCome {
+		c.doubtEnd()
+		return
+	}
 	if c.needsEvidence(c.ledger.position) {
 		c.passTo(c.catchUp.end, 0, now)
 	} else { // nats-server may count a new message as pending too late, so the state decides
@@ -210,7 +216,7 @@ func (c *cursor) loseTrack() {
 // needsState reports whether the cursor waits for a state of the stream.
 func (c *cursor) needsState() bool {
 	awaitsState := c.catchUp.phase == awaitsEnd || c.catchUp.phase == awaitsProof
-	return awaitsState || len(c.ledger.open) > 0 || !c.isWhole && c.readiness.needsState()
+	return awaitsState || c.end.isAwaited || len(c.ledger.open) > 0 || !c.isWhole && c.readiness.needsState()
 }
 
 // stateCheck describes a request for the state of the stream.
@@ -230,6 +236,9 @@ func (c *cursor) endCheck(check stateCheck, stream *jsapi.Stream, now time.Time)
 	s := &stream.State
 	if c.isNewStream(stream) {
 		c.loseTrack()
+	}
+	if c.end.isAwaited && c.end.judgeState(stream).kind != endAwaited {
+		c.needsRestart = true
 	}
 	c.clock.set(stream.Timestamp, check.at)
 	c.settleChecked(s)
@@ -255,6 +264,10 @@ func (c *cursor) settleChecked(s *jsapi.StreamState) {
 
 // takeReports returns the contents of the events that are due.
 func (c *cursor) takeReports(now time.Time) []catchUpReport {
+	mayBeShared := c.order.isShared || c.reclaim.sharedFor > 0
+	if mayBeShared && c.ledger.loss.dropped > 0 { // the count lacks deliveries that other programs have not finished
+		c.ledger.loss.isUnknown = true
+	}
 	return c.catchUp.takeReports(&c.ledger.loss, now)
 }
 
@@ -287,10 +300,10 @@ func (c *cursor) takeLastReports(stream *jsapi.Stream, now time.Time) []catchUpR
 
 // agenda shows what the readLoop must do for the ledger. The loop must be woken if it changes.
 type agenda struct {
-	phase               catchUpPhase
-	hasLoss, needsState bool
+	phase                             catchUpPhase
+	hasLoss, needsState, needsRestart bool
 }
 
 func (c *cursor) agenda() agenda {
-	return agenda{c.catchUp.phase, c.ledger.loss != loss{}, c.needsState()}
+	return agenda{c.catchUp.phase, c.ledger.loss != loss{}, c.needsState(), c.needsRestart}
 }

@@ -35,19 +35,7 @@ func keepers(t *testing.T, test func(t *testing.T, keep keeper)) {
 	t.Parallel()
 	t.Run("vigil", func(t *testing.T) {
 		t.Parallel()
-		test(t, func(t testing.TB, dir string, port int) (url string, stop func()) {
-			b, err := broker.Start(broker.Config{Port: cmp.Or(port, broker.RandomPort), Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: dir})}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			stop = sync.OnceFunc(func() {
-				if err := b.Shutdown(within(t)); err != nil {
-					t.Errorf("broker: shutdown: %v", err)
-				}
-			})
-			t.Cleanup(stop)
-			return b.URL(), stop
-		})
+		test(t, keepInBroker)
 	})
 	t.Run("nats-server", func(t *testing.T) {
 		t.Parallel()
@@ -56,6 +44,20 @@ func keepers(t *testing.T, test func(t *testing.T, keep keeper)) {
 			return urlOf(s), func() { natsserver.Stop(s) }
 		})
 	})
+}
+
+func keepInBroker(t testing.TB, dir string, port int) (url string, stop func()) {
+	b, err := broker.Start(broker.Config{Port: cmp.Or(port, broker.RandomPort), Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: dir})}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceFunc(func() {
+		if err := b.Shutdown(within(t)); err != nil {
+			t.Errorf("broker: shutdown: %v", err)
+		}
+	})
+	t.Cleanup(stop)
+	return b.URL(), stop
 }
 
 // streaming is a broker with streams, and a publisher for requests to the JetStream API.
@@ -366,7 +368,9 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 					t.Fatalf("the loop ended before %d", seen)
 				}
 				late := ev.Next(t, subscriber.EventCaughtUp)
-				if late.Dropped.Messages != c.gone || (late.Err != nil) != c.anew || late.NoneMissed != (c.gone == 0 && !c.anew) {
+				// After a restart, the deleted message may have been a new one, at a sequence that the stream had lost.
+				hasProof := c.gone == 0 && !c.anew && c.name != "the last message deleted"
+				if late.Dropped.Messages != c.gone || (late.Err != nil) != c.anew || late.NoneMissed != hasProof {
 					t.Errorf("%v: want %d gone, anew: %v", late, c.gone, c.anew)
 				}
 			})

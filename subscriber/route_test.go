@@ -30,6 +30,12 @@ func (r *route) delayOne(after int, delay time.Duration) {
 	r.faults = append(r.faults, routeFault{after, delay})
 }
 
+func (r *route) faultsLeft() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.faults)
+}
+
 func (r *route) setEdit(edit func([]byte) []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

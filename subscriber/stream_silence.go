@@ -67,7 +67,7 @@ type consumerWatch struct {
 
 func (w *consumerWatch) check() {
 	if w.isResting() { // no answer can show that the reader works again, and none is needed
-		w.reader.clearFailure()
+		w.reader.markResting()
 	}
 	wasActive := w.takeActive()
 	if wasActive {

@@ -115,9 +115,12 @@ func (j *jobs) consumerStarted(
 }
 
 // consumerDeleted makes all ack subjects invalid.
-func (j *jobs) consumerDeleted() {
-	j.acked = nil
-	j.clearAckSubjects(func(storedID) bool { return true })
+func (j *jobs) consumerDeleted() { j.forgetFrom(0) }
+
+// forgetFrom makes the ack subjects invalid from this sequence on.
+func (j *jobs) forgetFrom(seq uint64) {
+	j.acked = slices.DeleteFunc(j.acked, func(a sentAck) bool { return a.seq >= seq })
+	j.clearAckSubjects(func(id storedID) bool { return id.seq >= seq })
 }
 
 func (j *jobs) clearAckSubjects(isInvalid func(storedID) bool) {

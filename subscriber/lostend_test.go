@@ -1,0 +1,267 @@
+package subscriber_test
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"vigil/broker"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testenv/natsserver"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// numberReader records the numbers that streaming.store has published. Its door keeps it away.
+type numberReader struct {
+	*door
+	events eventlog.Log
+
+	mu  sync.Mutex
+	got []int
+}
+
+func readNumbers(t *testing.T, url, subject string, opts ...subscriber.ReplayOption) *numberReader {
+	t.Helper()
+	r := &numberReader{door: newDoor()}
+	sub := connect(t, url, subscriber.Config{Dial: r.dial, OnEvent: r.events.Add})
+	_, err := sub.SubscribeFunc(subject, func(m *subscriber.Msg) {
+		n, _ := strconv.Atoi(string(m.Data))
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.got = append(r.got, n)
+	}, subscriber.Replay(opts...))
+	testenv.Must(t, err)
+	return r
+}
+
+// await waits for the last number of a range, and then wants the whole range, in order.
+func (r *numberReader) await(t *testing.T, from, to int) {
+	t.Helper()
+	var got, want []int
+	testenv.Eventually(t, fmt.Sprint("message ", to-1), func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		got = slices.DeleteFunc(slices.Clone(r.got), func(n int) bool { return n < from })
+		return slices.Contains(got, to-1)
+	})
+	for n := from; n < to; n++ {
+		want = append(want, n)
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+// wantNoProof checks the reports up to the end of the backlog.
+func (r *numberReader) wantNoProof(t *testing.T) {
+	t.Helper()
+	for {
+		e := r.events.Next(t, subscriber.EventCaughtUp)
+		if e.NoneMissed {
+			t.Errorf("after a lost end: %v", e)
+		}
+		if e.Late > 0 {
+			return
+		}
+	}
+}
+
+var orderedReaders = map[string][]subscriber.ReplayOption{
+	"Replay":  nil,
+	"Durable": {subscriber.Durable("d"), subscriber.FromNow()},
+}
+
+// The server starts again with an older copy of its files, which lacks the consumer. The publishers are back
+// before the reader. With a filter, another subject gets the sequence of its last message.
+func TestPowerLossOfNATSServer(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	narrow := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"$JS.API.STREAM.MSG.>"}}}
+	keep := func(t testing.TB, dir string, port int) (string, func()) {
+		s := natsserver.Start(t, server.Options{Port: port, JetStream: true, StoreDir: dir, NoAuthUser: "owner",
+			Users: []*server.User{{Username: "owner", Password: "x"}, {Username: "narrow", Password: "x", Permissions: narrow}}})
+		return urlOf(s), func() { natsserver.Stop(s) }
+	}
+	for name, opts := range orderedReaders {
+		for _, user := range []string{"owner", "narrow"} {
+			for _, subject := range []string{"s.a", "s.*"} {
+				t.Run(name+","+user+","+subject, func(t *testing.T) {
+					t.Parallel()
+					b := startStreaming(t, keep)
+					b.add(t, "S", nil, "s.*")
+					b.store(t, "s.a", 0, 3)
+					synced := t.TempDir()
+					b.stop()
+					testenv.Must(t, os.CopyFS(synced, os.DirFS(b.dir)))
+					b.restart(t)
+					address := testenv.MustGet[*url.URL](t)(url.Parse(b.url))
+					address.User = url.UserPassword(user, "x")
+					r := readNumbers(t, address.String(), subject, opts...)
+					b.store(t, "s.a", 10, 15)
+					r.await(t, 10, 15)
+
+					r.shut()
+					b.dir = synced
+					b.restart(t)
+					b.store(t, "s.a", 100, 104)
+					b.store(t, "s.b", -2, 0)
+					b.store(t, "s.a", 104, 106)
+					r.let()
+					r.await(t, 100, 106)
+					r.wantNoProof(t)
+				})
+			}
+		}
+	}
+}
+
+// All three servers lose power. The stream's files and its consumer's go back together.
+func TestPowerLossOfACluster(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	options := make([]server.Options, 3)
+	for i := range options {
+		options[i] = server.Options{Port: testenv.Port(t), JetStream: true, StoreDir: t.TempDir()}
+	}
+	servers := natsserver.StartCluster(t, options...)
+	b := &streaming{url: urlOf(servers[0])}
+	awaitLeader := func(stream string) {
+		testenv.Eventually(t, "a leader with all peers", func() bool {
+			return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) }) &&
+				slices.ContainsFunc(servers, func(s *server.Server) bool { return stream == "" || s.JetStreamIsStreamLeader("$G", stream) })
+		})
+		b.pub = connectPublisher(t, b.url, publisher.Config{})
+	}
+	restartAll := func(meanwhile func(*server.Options)) {
+		b.pub.Close()
+		for i, s := range servers {
+			natsserver.Stop(s)
+			meanwhile(&options[i])
+		}
+		for i := range servers {
+			servers[i] = natsserver.Start(t, options[i])
+		}
+		awaitLeader("S")
+	}
+	store := func(from, to int) {
+		for n := from; n < to; n++ {
+			testenv.MustGet[publisher.Stored](t)(b.pub.Store(within(t), "a", []byte(strconv.Itoa(n))))
+		}
+	}
+	awaitLeader("")
+	testenv.MustGet[publisher.StreamConfig](t)(b.pub.EnsureStream(within(t), publisher.StreamConfig{Name: "S", Subjects: []string{"a"}, Replicas: 3}))
+	store(0, 3)
+	readers := []*numberReader{readNumbers(t, b.url, "a", subscriber.Durable("old"))}
+	readers[0].await(t, 0, 3)
+	synced := make(map[string]string)
+	restartAll(func(o *server.Options) {
+		synced[o.ServerName] = t.TempDir()
+		testenv.Must(t, os.CopyFS(synced[o.ServerName], os.DirFS(o.StoreDir)))
+	})
+	for _, opts := range orderedReaders {
+		readers = append(readers, readNumbers(t, b.url, "a", opts...))
+	}
+	store(10, 15)
+	for _, r := range readers {
+		r.await(t, 10, 15)
+		r.shut()
+	}
+
+	restartAll(func(o *server.Options) { o.StoreDir = synced[o.ServerName] })
+	store(100, 108)
+	for _, r := range readers {
+		r.let()
+		r.await(t, 100, 108)
+		r.events.NextThat(t, "the report of the lost end", func(e subscriber.Event) bool {
+			return e.Kind == subscriber.EventCaughtUp && e.Err != nil
+		})
+	}
+}
+
+func TestRestoreOfTheBroker(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	for name, opts := range orderedReaders {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startStreaming(t, keepInBroker)
+			b.add(t, "S", nil, "a")
+			b.store(t, "a", 0, 3)
+			archive := b.backUp(t, connect(t, b.url, subscriber.Config{}), "S")
+			r := readNumbers(t, b.url, "a", opts...)
+			b.store(t, "a", 10, 15)
+			r.await(t, 10, 15)
+
+			r.shut()
+			b.restart(t)
+			b.restore(t, "S", archive)
+			b.store(t, "a", 100, 108)
+			r.let()
+			r.await(t, 100, 108)
+			r.wantNoProof(t)
+		})
+	}
+}
+
+// nats-server ends an imported request at a message without data and header.
+func TestReplayPassesAnEmptyMessageThroughAnImport(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "nats.conf")
+	testenv.Must(t, os.WriteFile(file, fmt.Appendf(nil, `jetstream {store_dir: %q}
+		accounts {
+			OWNER {jetstream: enabled, users: [{user: owner, password: x}], exports: [{service: "$JS.API.>", response_type: stream}]}
+			READER {users: [{user: reader, password: x}], imports: [{service: {account: OWNER, subject: "$JS.API.>"}}]}
+		}`, t.TempDir()), 0o600))
+	s := natsserver.Start(t, *testenv.MustGet[*server.Options](t)(server.ProcessConfigFile(file)))
+	at := func(user string) string { return fmt.Sprintf("nats://%s:x@127.0.0.1:%d", user, portOf(s)) }
+	b := &streaming{pub: connectPublisher(t, at("owner"), publisher.Config{})}
+	b.add(t, "S", nil, "a")
+	b.fill(t, "a", 2, 1)
+	b.fill(t, "a", 1, 0)
+	b.fill(t, "a", 2, 1)
+	sub := connectReplay(t, at("reader"), subscriber.Config{})
+	takeInOrder(t, replaying(t, sub, "a", subscriber.FromBeginning()), 5, 2*testenv.Patience)
+}
+
+// Each consumer repeats the last message, and then loses the next one.
+func TestStartsWithoutProgressAreReported(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.route = new(route)
+		var events eventlog.Log
+		sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial, OnEvent: events.Add})
+		s := replaying(t, sub, "a")
+		p.store(t, "a", 0, 1)
+		expect(t, s, 0, 1)
+		p.route.delayOne(0, never)
+		for range 20 {
+			p.route.delayOne(1, never)
+		}
+		began := time.Now()
+		p.store(t, "a", 1, 2)
+		e := events.Next(t, subscriber.EventStalled)
+		if took := time.Since(began); took > 30*time.Second || !strings.Contains(e.Err.Error(), "again and again") {
+			t.Errorf("after %v: %v", took, e)
+		}
+		if err := sub.Report().ReplayErr; !errors.Is(err, e.Err) {
+			t.Errorf("the report has %v", err)
+		}
+		time.Sleep(2 * time.Minute)
+		expect(t, s, 1, 2)
+		if err := sub.Report().ReplayErr; err != nil {
+			t.Errorf("after the repair, the report has %v", err)
+		}
+	})
+}
