@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"vigil/broker/internal/delivery"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // routeLinks are the links for one subject of a client. They implement [delivery.Links].

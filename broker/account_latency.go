@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // Replies are the exporting account's settings for the replies of a service.

@@ -5,7 +5,7 @@ package broker
 import (
 	"slices"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // linkIndex has the links of an account. It finds those for a subject without comparing all of them. It never changes.

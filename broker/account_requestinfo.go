@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // requestInfo is a header that tells a service which account has sent a request.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // trackedRequests are the open requests to services of other accounts that the broker must remember: those

@@ -7,7 +7,7 @@ import (
 	"net"
 	"strconv"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // monitorListener returns the listener for monitoring, or nil if cfg has no port for it.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 	"vigil/internal/testenv"
 )
 

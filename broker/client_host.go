@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 
 	"vigil/broker/internal/delivery"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // This file has most methods of [delivery.Host]: the calls from the delivery of a message to the rest of the broker.

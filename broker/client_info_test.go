@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // infoReader is a client that reads the broker's INFOs.

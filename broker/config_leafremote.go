@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // LeafRemote makes the broker a leaf node of a nats-server or a cluster, the hub. The clients of one account

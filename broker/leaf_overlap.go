@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"vigil/broker/internal/delivery"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // overlapCheck finds subjects that streams on both sides store. Each message to such a subject is stored and

@@ -9,7 +9,7 @@ import (
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/stale"
 	"vigil/heartbeat"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // leafSocket counts the data on the connection to a peer. It is below TLS and WebSocket, so each byte is a sign

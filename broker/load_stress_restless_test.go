@@ -7,7 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 func matches(pattern, published string) bool { return subject.Match(pattern, published) }

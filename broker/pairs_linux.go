@@ -4,7 +4,7 @@ import (
 	"net"
 	"net/netip"
 
-	"vigil/internal/wake/pairs"
+	"vigil/internal/failover/wake/pairs"
 )
 
 func init() {

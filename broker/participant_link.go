@@ -8,7 +8,7 @@ import (
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 var _ service.LinkFinder = (*participantConn)(nil)

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testkit/memnet"
-	"vigil/internal/wire"
 )
 
 // A participant reads nothing while it waits for the disk.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"vigil/broker/internal/monitor"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // reload calls Config.OnReload, and returns one answer.

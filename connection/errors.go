@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/client/clienterr"
-	"vigil/internal/humantime"
-	"vigil/internal/units"
+	"vigil/internal/base/clienterr"
+	"vigil/internal/base/humantime"
+	"vigil/internal/base/units"
 )
 
 // Errors to compare with errors.Is, as in errors.Is(err, connection.ErrClosed). Packages subscriber and publisher

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/client/clienterr"
-	"vigil/internal/humantime"
+	"vigil/internal/base/clienterr"
+	"vigil/internal/base/humantime"
 )
 
 func TestSentences(t *testing.T) {

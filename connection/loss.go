@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/errno"
-	"vigil/internal/humantime"
-	"vigil/internal/units"
+	"vigil/internal/base/errno"
+	"vigil/internal/base/humantime"
+	"vigil/internal/base/units"
 )
 
 // Loss describes why a connection was lost, or why an attempt to connect failed. It is an error whose text is one

@@ -3,8 +3,8 @@ package connection
 //vigil:pure
 
 import (
-	"vigil/internal/units"
-	"vigil/internal/wire"
+	"vigil/internal/base/units"
+	"vigil/internal/protocol/wire"
 )
 
 // Message is a message to publish, or one that was published.

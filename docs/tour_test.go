@@ -26,8 +26,8 @@ var (
 var tourPackages = map[string]string{
 	"connection": "connection",
 	"heartbeat":  "heartbeat",
-	"lines":      "internal/client/lines",
-	"liveness":   "internal/client/liveness",
+	"lines":      "internal/failover/lines",
+	"liveness":   "internal/failover/liveness",
 	"subscriber": "subscriber",
 }
 

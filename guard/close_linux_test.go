@@ -15,7 +15,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
 	"vigil/internal/testkit/pki"

@@ -25,7 +25,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 	"vigil/internal/testkit/memnet"
 	"vigil/internal/testkit/pki"

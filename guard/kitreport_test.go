@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/guard"
-	"vigil/internal/kitreport"
+	"vigil/internal/protocol/kitreport"
 	"vigil/internal/testenv"
 	"vigil/subscriber"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 	"vigil/internal/testenv"
 )
 

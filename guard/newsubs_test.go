@@ -9,7 +9,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 )
 

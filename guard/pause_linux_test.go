@@ -12,7 +12,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/client/lines"
+	"vigil/internal/failover/lines"
 	"vigil/internal/testenv"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"vigil/guard/internal/natsprivate"
 	"vigil/guard/internal/transport"
-	"vigil/internal/client/lines"
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/lines"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/search"
 )
 
 // poolCopy is the guard's copy of nats.go's list of servers. The guard needs this copy while a

@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 	"vigil/internal/testenv"
 )
 

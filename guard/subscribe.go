@@ -10,9 +10,9 @@ import (
 	"vigil/connection"
 	"vigil/guard/internal/natsprivate"
 	"vigil/guard/internal/twolines"
-	"vigil/internal/client/lines"
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/merge"
+	"vigil/internal/failover/lines"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/merge"
 )
 
 // Subscription is the result of [Subscribe] and [ChanSubscribe]. Its methods are safe for

@@ -8,7 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/clienterr"
+	"vigil/internal/base/clienterr"
 )
 
 // A suspect connection is reported with its likely cause, not with the cause of an earlier loss.

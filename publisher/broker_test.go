@@ -4,7 +4,7 @@ import (
 	"net"
 	"sync"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // serveAll serves each connection in its own goroutine, until the listener is closed. conns counts these goroutines.

@@ -4,7 +4,7 @@ package publisher
 
 import (
 	"vigil/internal/client"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // This file finds the refusals that a message's own earlier copy may have caused.

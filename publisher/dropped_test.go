@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
 	"vigil/internal/testkit/memnet"
-	"vigil/internal/wire"
 	"vigil/publisher"
 )
 

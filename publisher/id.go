@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"vigil/internal/client"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 const idHeader = client.IDHeader

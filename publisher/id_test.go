@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // Both functions return a valid header block with a UUID of version 8. All IDs differ, and each is higher than the

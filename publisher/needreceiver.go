@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/fifo"
-	"vigil/internal/jsapi"
-	"vigil/internal/wire"
+	"vigil/internal/base/fifo"
+	"vigil/internal/protocol/jsapi"
+	"vigil/internal/protocol/wire"
 )
 
 // ErrNoReceiver: there was no subscriber to the subject of a message, and no stream holds it.

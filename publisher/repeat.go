@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"vigil/internal/client"
-	"vigil/internal/client/repeat"
-	"vigil/internal/jsapi"
+	"vigil/internal/failover/repeat"
+	"vigil/internal/protocol/jsapi"
 )
 
 // Repeat runs call, and runs it again while there is no result: after wait, after twice that, and then every four times

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/base/fifo"
 	"vigil/internal/client"
-	"vigil/internal/fifo"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // trial is a message of StoreAsync in the loop of Store. The later messages to its subject wait for it. If a known stream

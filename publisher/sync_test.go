@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testkit/memnet"
-	"vigil/internal/wire"
 	"vigil/publisher"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"

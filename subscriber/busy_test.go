@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/moment"
+	"vigil/internal/base/moment"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"

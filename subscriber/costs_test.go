@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // IsReaderReleased reports whether the Subscriber has no reference to the reader of s.

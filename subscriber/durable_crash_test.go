@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // A Durable reads the odd messages of a work queue, and another program has finished the even ones. The second delivery

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // admitLocked passes messages to the queue, as far as the order allows. Only the connection's

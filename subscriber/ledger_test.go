@@ -3,7 +3,7 @@ package subscriber
 import (
 	"testing"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 func TestSettle(t *testing.T) {

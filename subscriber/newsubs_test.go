@@ -14,7 +14,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/health"
 	"vigil/heartbeat"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"

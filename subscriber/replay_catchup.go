@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // catchUpPhase shows what the next EventCaughtUp waits for. The backlog is the messages that the

@@ -5,7 +5,7 @@ package subscriber
 import (
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // This file has the cursor's side of the ledger: what it knows about each gap when it passes it,

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // delayedStart records that a lost connection delays the first consumer of a subscription. That

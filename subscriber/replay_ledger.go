@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // ledger records what has become of each sequence of a stream, for Replay and Durable.

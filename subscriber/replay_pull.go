@@ -5,7 +5,7 @@ package subscriber
 import (
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 const (

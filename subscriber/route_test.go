@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // route loses, delays or changes single messages of a connection that works, as a cluster can.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 	"vigil/subscriber/internal/jsclient"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/jsapi"
+	"vigil/internal/protocol/subject"
 	"vigil/subscriber/internal/jsclient"
 )
 

@@ -3,7 +3,7 @@ package subscriber
 import (
 	"testing"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 func TestMatchesSubject(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 const (

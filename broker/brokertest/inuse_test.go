@@ -13,7 +13,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/kitreport"
+	"vigil/internal/protocol/kitreport"
 )
 
 // outage is a fault and its end.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
 )

@@ -16,7 +16,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/kitreport"
+	"vigil/internal/protocol/kitreport"
 	"vigil/internal/testenv"
 	"vigil/publisher"
 )

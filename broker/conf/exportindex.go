@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"vigil/broker"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // exportIndex finds the exports for an import, without a comparison with all others.

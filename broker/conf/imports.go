@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"vigil/broker"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // export is an entry of an account's exports: a subject that other accounts may import.

@@ -12,7 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"vigil/internal/units"
+	"vigil/internal/base/units"
 )
 
 // value parses the value of a key.

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 	"vigil/internal/testenv"
 )
 

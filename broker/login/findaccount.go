@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/jwt/v2"
 
 	"vigil/broker"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // FindAccount returns the imports, the mappings and the limits for streams in the JWT of an account. It

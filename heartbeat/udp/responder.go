@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // Responder answers the probes of a [Prober]. Its zero value has the defaults. One Responder

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 )
 

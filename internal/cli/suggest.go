@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"vigil/internal/subject"
-	"vigil/internal/typo"
+	"vigil/internal/base/typo"
+	"vigil/internal/protocol/subject"
 )
 
 // hintPrefix begins the keys of the annotations that AddHint stores.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // ended checks the state and the errors of a client that has closed itself, before and after a call of Close.

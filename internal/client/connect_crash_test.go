@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testkit/pki"
-	"vigil/internal/wire"
 )
 
 // crashingConn carries no data after a number of reads and writes, as after a power loss of the server.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 )
 
 // queuedConn delays the server's first answers, as the queue of a busy server does.

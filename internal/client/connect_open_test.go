@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/humantime"
+	"vigil/internal/base/humantime"
 	"vigil/internal/testenv"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 )
 
 //vigil:pure

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 )
 
 // The wait before the next attempt depends on the work that an attempt costs the server.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 )
 
 // The methods in this file are for the Drain of a subscriber: they wait for its last messages, and follow its last acks.

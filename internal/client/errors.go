@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/humantime"
+	"vigil/internal/base/humantime"
 )
 
 // contextError returns the cause of ctx as an error that also matches ctx.Err(). Programs compare errors with

@@ -7,7 +7,7 @@ import (
 	"weak"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 )
 

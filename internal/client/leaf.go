@@ -1,6 +1,6 @@
 package client
 
-import "vigil/internal/jsapi"
+import "vigil/internal/protocol/jsapi"
 
 // MaxPayload returns the max_payload of the server that was used last, in bytes. 0 means no limit.
 func (cl *Client) MaxPayload() int {

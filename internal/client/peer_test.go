@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testkit/memnet"
-	"vigil/internal/wire"
 )
 
 const address = "broker:4222"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // revoke ends the subscription to "s" as nats-server does after a reload.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 const plainInfo = `INFO {"server_id":"N","version":"2.15.2","proto":1,"headers":true,"max_payload":1048576} ` + "\r\n"

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // A server's max_payload can be above the client's own limit for one message, from its first INFO on or from a later one.

@@ -8,7 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // heldReader pauses the reader for the time in d.

@@ -11,8 +11,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/errno"
-	"vigil/internal/humantime"
+	"vigil/internal/base/errno"
+	"vigil/internal/base/humantime"
 	"vigil/internal/testenv"
 )
 

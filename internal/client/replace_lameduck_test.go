@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/merge"
+	"vigil/internal/failover/merge"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // cluster is two peers. A message that is sent with send goes to the subscribers of both.

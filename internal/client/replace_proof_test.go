@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/merge"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/merge"
+	"vigil/internal/failover/search"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // The server pauses, and has lost its routes when it continues.

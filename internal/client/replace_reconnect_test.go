@@ -11,8 +11,8 @@ import (
 
 	"vigil/auth"
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 func TestResubscribesBeforeResumed(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/merge"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/merge"
+	"vigil/internal/failover/search"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // twoServers is a cluster of two peers, with a subscription to "s".

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // beginMoveAfterASilence lets a second line fall silent. Its successor leads to another process, which lacks all messages.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // echoCheck is the state for Config.RoutedProbe. A server may answer PINGs and yet deliver no messages. So the client

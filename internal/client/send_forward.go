@@ -6,7 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // IDHeader is the message ID header. JetStream and the subscriber's option DropRepeats use it to detect a message that

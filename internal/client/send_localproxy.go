@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 )
 
 // sendHeldForLocalProxy saves the messages that Close would drop after a cut behind a proxy on this machine. That proxy hides

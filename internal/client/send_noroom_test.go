@@ -14,7 +14,7 @@ import (
 	"vigil/broker"
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testkit/pki"

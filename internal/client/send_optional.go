@@ -2,7 +2,7 @@ package client
 
 import (
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // SendOptional sends a request that the program has not asked for, and calls MarkOptional for its subject. The request

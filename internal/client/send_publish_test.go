@@ -9,8 +9,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // slowPeer reads one message on its first connection, and then waits until read is closed. After some more messages it

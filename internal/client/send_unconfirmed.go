@@ -4,7 +4,7 @@ package client
 
 import (
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // unconfirmedChunks keeps the chunks that were sent on a connection until a PONG confirms them. After a loss, their

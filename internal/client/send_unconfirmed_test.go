@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 func TestAtRiskHoldsTheUnconfirmedMessages(t *testing.T) {

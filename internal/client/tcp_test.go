@@ -10,8 +10,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // tcpPeer listens on a real socket, and answers PINGs until deaf is closed. After that, it either reads and sends

@@ -9,9 +9,9 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // said returns the operations of a connection, all of them.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // recorded is an http.RoundTripper that returns recorded answers of nats-server's monitoring, from

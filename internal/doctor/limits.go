@@ -5,7 +5,7 @@ package doctor
 import (
 	"fmt"
 
-	"vigil/internal/units"
+	"vigil/internal/base/units"
 )
 
 // This file finds the streams that refuse new messages. A publisher that ignores acks does not detect that.

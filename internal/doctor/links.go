@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file decides whether messages pass from one server to another, by routes, gateways and leaf connections.

@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/errno"
-	"vigil/internal/units"
+	"vigil/internal/base/errno"
+	"vigil/internal/base/units"
 )
 
 // maxAnswer is the maximum length of an answer, in bytes.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/moment"
+	"vigil/internal/base/moment"
 )
 
 // This file finds the ordered consumers that a reader has left behind. A pull consumer stays for 5 minutes after its program has ended.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file reports receivers that exist, but that the messages may not reach.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file computes the subjects that mappings, imports and transforms make. Unlike a message, the doctor's subject may

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file evaluates the permissions of users and of routes.

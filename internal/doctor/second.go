@@ -5,7 +5,7 @@ package doctor
 import (
 	"slices"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // This file finds the connections that belong to one client. Equal names and addresses are no proof: the replicas of a

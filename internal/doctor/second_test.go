@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // Three guards have the same name and host. Each counts once, whichever servers they have chosen.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file checks rules with several possible results, such as a mapping with weights or partitions. A subscriber to one

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	subjects "vigil/internal/subject"
-	"vigil/internal/typo"
+	"vigil/internal/base/typo"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // overlapLiterally reports whether a and b overlap and also have a token in common, at the same position

@@ -7,7 +7,7 @@ import (
 	"math"
 	"strings"
 
-	"vigil/internal/moment"
+	"vigil/internal/base/moment"
 )
 
 // This file keeps the answers that may cross a leaf connection below max_payload. Otherwise nats-server closes that

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // subscribed is an open connection with subscriptions that get the messages.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 func TestSuccessors(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file finds where the messages arrive. A mapping gives them another subject, and imports pass them to

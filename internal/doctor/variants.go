@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	subjects "vigil/internal/subject"
+	subjects "vigil/internal/protocol/subject"
 )
 
 // This file compares the mappings of the servers. A server maps the messages from its clients and leaf connections. So

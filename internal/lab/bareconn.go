@@ -8,7 +8,7 @@ import (
 	"io"
 	"net"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // bareConn is one connection to a broker, without a client library. It answers PINGs, and does not detect a dead broker.

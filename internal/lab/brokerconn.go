@@ -7,7 +7,7 @@ import (
 	"net"
 	"sync"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // brokerConn connects to a broker, and can connect again after a loss. It does not detect a dead broker itself. The lab

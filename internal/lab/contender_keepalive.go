@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // keepaliveContender returns a client without a library and without a heartbeat. Only the kernel detects a dead

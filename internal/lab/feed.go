@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // Subject is the subject of the feed's numbered messages.

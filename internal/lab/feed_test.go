@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // patience is how long a test waits for something that must happen.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // publishPrefix is the beginning of the subjects to which clients publish. The name of the client follows.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"vigil/broker"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // A receiver counts each number of each client once, even if it arrives on two connections. If the receiver loses its

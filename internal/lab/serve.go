@@ -22,10 +22,10 @@ import (
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
 	"vigil/broker/websocket"
+	"vigil/internal/failover/wake"
+	"vigil/internal/failover/wake/pairs"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testkit/pki"
-	"vigil/internal/wake"
-	"vigil/internal/wake/pairs"
 )
 
 // The brokers that the lab knows.

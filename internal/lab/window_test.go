@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 )
 
 // resumedEvent returns the event of a subscriber that is at the same server again after 5 s.

@@ -19,7 +19,7 @@ var errnoComparison = regexp.MustCompile(`(\b[Ii]s\w*\(.*|\[\](error|syscall\.Er
 // Such a comparison compiles for Windows, and is never true there.
 func TestErrorNumbersAreComparedInOnePlace(t *testing.T) {
 	for path := range list(t, "-tags=slow", "./...") {
-		if path == "vigil/internal/errno" {
+		if path == "vigil/internal/base/errno" {
 			continue
 		}
 		files, err := filepath.Glob(filepath.Join(root, strings.TrimPrefix(path+"/", "vigil/"), "*.go"))
@@ -32,7 +32,7 @@ func TestErrorNumbersAreComparedInOnePlace(t *testing.T) {
 				t.Fatal(err)
 			}
 			if comparison := findComparison(string(source)); comparison != "" && isBuiltOutsideLinux(t, file) {
-				t.Errorf("%s has %q: use package internal/errno", file, comparison)
+				t.Errorf("%s has %q: use package internal/base/errno", file, comparison)
 			}
 		}
 	}

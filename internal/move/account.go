@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // Account is the response to $JS.API.INFO.

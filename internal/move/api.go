@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/jsapi"
 	"vigil/internal/overdue"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 )
 

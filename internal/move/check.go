@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/moment"
-	"vigil/internal/wait"
+	"vigil/internal/base/moment"
+	"vigil/internal/base/wait"
 	"vigil/publisher"
 )
 

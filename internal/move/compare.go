@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // ErrCounts is the error of Compare if the mirror has the last message, but another number of messages.

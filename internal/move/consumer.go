@@ -5,7 +5,7 @@ package move
 import (
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // movePause is the end of the pauses that a move sets. The date distinguishes them from the pauses of users.

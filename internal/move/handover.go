@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
+	"vigil/internal/protocol/jsapi"
 )
 
 // moveConsumers seals the origin, and moves or deletes all its consumers. A consumer that it cannot move continues in

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
 )
 
 // listing is the response to STREAM.LIST or CONSUMER.LIST.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
+	"vigil/internal/protocol/jsapi"
 )
 
 // Options are the settings of Run. All fields except Address and OnProgress must be set.

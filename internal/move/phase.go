@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/jsapi"
+	"vigil/internal/protocol/subject"
 )
 
 // Phase is how far the move of a stream has come.

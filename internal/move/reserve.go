@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // A reservation is the cluster's copy of a consumer while it is paused and has delivered nothing. Creating it before

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // nats-server gives the last sequence of an empty mirror only to its leader. Another leader would count from 1, and the

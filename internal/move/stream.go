@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // Keys in the metadata of streams.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
+	"vigil/internal/protocol/jsapi"
 )
 
 // pauseInterval is the time between two looks at the mirror while the publishers wait.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
 )
 
 // Conn is a connection to a server. A *publisher.Publisher is one.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 )
 
 func second(n int64) time.Time { return time.Unix(n, 0) }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/lines"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/lines"
+	"vigil/internal/failover/search"
 )
 
 // checkWait is how long Check waits for the other servers, after one has answered.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/search"
-	"vigil/internal/moment"
+	"vigil/internal/base/moment"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/search"
 )
 
 // An address that has failed comes last for firstPenalty. That time doubles with each further failure, until the server

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 	"vigil/internal/testenv"
 	"vigil/internal/testkit/pki"
 )

@@ -10,8 +10,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/client/liveness"
-	"vigil/internal/wire"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/protocol/wire"
 )
 
 func TestNothingFollowsAPartOfAMessage(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"testing"
 
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 	"vigil/internal/testenv"
 )
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // refusal is the reason why the proxy ends a client's connection. It never has the client's input, which may be a secret.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // stubConn reads from in, at most nextRead bytes at a time, and writes to out.

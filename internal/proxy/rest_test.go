@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"vigil/connection"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // A server that stops reads and discards the messages, and then closes in order.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 )
 
 // roster has the clients that are connected, and those that should be. status guards it.

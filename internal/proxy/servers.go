@@ -14,8 +14,8 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client"
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/search"
 )
 
 // maxAnnounced limits the announced servers that the proxy remembers.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 	"vigil/internal/testenv"
 	"vigil/internal/testkit/pki"
 )

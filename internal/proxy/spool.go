@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 )
 
 const (

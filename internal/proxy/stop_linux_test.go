@@ -3,7 +3,7 @@ package proxy
 import (
 	"testing"
 
-	"vigil/internal/client/liveness"
+	"vigil/internal/failover/liveness"
 	"vigil/internal/testenv"
 )
 

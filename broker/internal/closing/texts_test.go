@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // The client and the proxy have only the text of an -ERR to decide what has happened.

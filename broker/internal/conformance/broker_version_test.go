@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker"
-	"vigil/internal/buildinfo"
+	"vigil/internal/base/buildinfo"
 	"vigil/internal/testenv"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
 	"vigil/internal/testkit/memnet"
-	"vigil/internal/wire"
 )
 
 // pingAges reads PINGs for the duration d. It returns the time and the text of each.

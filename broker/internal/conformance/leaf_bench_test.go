@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // leafVariable has the kind of leaf node that BenchmarkLeafProcess starts, a space, and its nats.conf.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // A peer would close the connection after such a line, and again after each reconnect.

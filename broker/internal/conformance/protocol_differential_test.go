@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 var (

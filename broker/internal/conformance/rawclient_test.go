@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 	"vigil/internal/testenv/rawconn"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // Answers reach the matching subscriptions, also while these change during a series.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"vigil/broker/internal/mem"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // pickyStream takes a random part of each write, and the rest later.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/sublist"
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // gatewayReplies are the reply subjects that a peer has recently sent with the prefix of a gateway.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/permit"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 	"vigil/internal/testenv"
 )
 

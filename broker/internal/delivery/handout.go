@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // A handOut gives one message to the queue groups of one account. Each group gets it once: at a local member, or at one peer.

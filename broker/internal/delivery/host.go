@@ -3,7 +3,7 @@ package delivery
 import (
 	"encoding/json"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // Host is the part of a client that this package does not know. An ordinary message calls none of its methods. Only the

@@ -1,6 +1,6 @@
 package delivery
 
-import "vigil/internal/subject"
+import "vigil/internal/protocol/subject"
 
 // importedSubs are the subscriptions of an account that overlap with the pattern of some shadows. All peers share them, so that
 // a further peer need not read the account's other subscriptions.

@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"vigil/broker/internal/outbox"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // sharing stores a publisher's messages for the subscribers that lag.

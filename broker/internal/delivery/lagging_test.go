@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/mem"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // lagger is a subscriber that reads only when the test calls read.

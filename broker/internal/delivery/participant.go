@@ -3,7 +3,7 @@ package delivery
 import (
 	"strings"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // publishForParticipant delivers a message of a participant. A participant sends

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // A large message of a participant keeps its bytes and its place, for clients with and without headers.

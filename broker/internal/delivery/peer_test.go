@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // recordingConn keeps all output. The test calls Out.OnWritable.

@@ -9,7 +9,7 @@ import (
 	"vigil/broker/internal/outbox"
 	"vigil/broker/internal/stale"
 	"vigil/heartbeat"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // testAccount is an account without a broker.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 	"vigil/internal/testenv"
 )
 

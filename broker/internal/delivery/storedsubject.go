@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"vigil/broker/internal/permit"
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // A route has the permissions for its destination, such as a reader's inbox. But a stream's message arrives there with its

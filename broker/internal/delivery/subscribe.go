@@ -7,7 +7,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // subscribe handles a SUB. If the SUB is refused, it returns the text for the -ERR, and otherwise "".

@@ -1,8 +1,8 @@
 package delivery
 
 import (
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // trust limits what JetStream may do with a message. It depends on the way that the message has taken. Each

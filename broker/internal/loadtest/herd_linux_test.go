@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // Many clients connect while the broker is busy. Each of them gives up twice, and waits

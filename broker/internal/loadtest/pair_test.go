@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // healthyPair is a publisher and a subscriber that check that no message is lost. If they

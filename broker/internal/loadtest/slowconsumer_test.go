@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // Each subscriber that keeps up receives a flow of 20 MB a second.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // Subsz is the answer to /subsz, with nats-server's fields. The fields about nats-server's cache

@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // share sends one message to the queues. The sid is the queue's index.

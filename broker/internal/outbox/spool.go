@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"vigil/broker/internal/mem"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // Spool stores a publisher's messages once for all queues that lag. Only one goroutine may use it.

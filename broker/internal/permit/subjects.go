@@ -5,7 +5,7 @@ package permit
 import (
 	"slices"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // Subjects are allowed and denied subjects, for example those that may cross a leaf connection in one direction.

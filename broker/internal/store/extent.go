@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // A filter with wildcards can cover a million subjects, so they are added up in steps. The stream

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // model is the expected content of a store, in simple data structures.

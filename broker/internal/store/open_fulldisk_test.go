@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 	"vigil/internal/testenv"
 )
 

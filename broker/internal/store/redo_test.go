@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 	"vigil/internal/testenv"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // A file that exists but cannot be opened or read is not damaged: its messages may be good. So the store must not

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // SubjectWalk visits the subjects that a filter selects, in steps. The stream may change between

@@ -5,7 +5,7 @@ package sublist
 import (
 	"strings"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // List finds the subscriptions that match a subject. It is a plain data structure: callers that

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 	"vigil/internal/testenv"
-	"vigil/internal/wire"
 )
 
 // listRouter is the simplest implementation of a list: a list.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // Sub is one SUB of a client. It fits a cache line of the CPU, because with many

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/throttle"
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // wastedHandshake reports whether the CPU time for a handshake that ended with err counts as

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"vigil/connection"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // A message counts when the socket has accepted its last byte, wherever the writes are cut.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"vigil/connection"
-	"vigil/internal/client/search"
+	"vigil/internal/failover/search"
 )
 
 func TestWithoutUnsupported(t *testing.T) {

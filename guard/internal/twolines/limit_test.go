@@ -5,7 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/client/merge"
+	"vigil/internal/failover/merge"
 )
 
 func TestSeriesOfLimitErrorsNeedsOneSearch(t *testing.T) {

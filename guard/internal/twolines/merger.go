@@ -10,9 +10,9 @@ import (
 	"vigil/connection"
 	"vigil/guard/internal/natsprivate"
 	"vigil/guard/internal/transport"
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/merge"
-	"vigil/internal/fifo"
+	"vigil/internal/base/fifo"
+	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/merge"
 )
 
 // Owner finds the spare connection for a Merger, and decides when to compare the lines.

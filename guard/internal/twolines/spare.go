@@ -7,8 +7,8 @@ import (
 
 	"vigil/guard/internal/natsprivate"
 	"vigil/guard/internal/transport"
-	"vigil/internal/client/lines"
-	"vigil/internal/client/merge"
+	"vigil/internal/failover/lines"
+	"vigil/internal/failover/merge"
 )
 
 // replyWait is how long a spare connection that is not needed any more stays open for replies.

@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/guard/internal/natsprivate"
-	"vigil/internal/client/merge"
+	"vigil/internal/failover/merge"
 )
 
 // Request has the arguments of a subscription. Either Handler or Chan is nil.

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
 )
 
 // shape is the way in which a link is slow.

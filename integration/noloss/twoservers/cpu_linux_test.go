@@ -17,7 +17,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/client/merge"
+	"vigil/internal/failover/merge"
 	"vigil/internal/testenv"
 	"vigil/subscriber"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/lines"
+	"vigil/internal/failover/lines"
 	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 	"vigil/internal/testenv"
 )
 

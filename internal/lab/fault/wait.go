@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
 )
 
 // Wait waits for d and returns nil. If ctx is done first, it returns the cause of ctx.

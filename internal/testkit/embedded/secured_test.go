@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 func TestRequireTLS(t *testing.T) {

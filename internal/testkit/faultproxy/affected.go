@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/kitreport"
+	"vigil/internal/protocol/kitreport"
 )
 
 // This file records the connections that a fault affects, and finds out whether their clients have

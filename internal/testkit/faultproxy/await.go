@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/humantime"
-	"vigil/internal/subject"
-	"vigil/internal/units"
+	"vigil/internal/base/humantime"
+	"vigil/internal/base/units"
+	"vigil/internal/protocol/subject"
 )
 
 // await waits until isDone returns true. event names what await waits for, as in "waited 5s for a

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/humantime"
+	"vigil/internal/base/humantime"
 )
 
 // Reconnect has the durations of a reconnect.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/humantime"
-	"vigil/internal/units"
+	"vigil/internal/base/humantime"
+	"vigil/internal/base/units"
 )
 
 // AwaitStale waits until all connections that faults have affected were detected as stale. This means:

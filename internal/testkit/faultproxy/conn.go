@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // closeTimeout is how long the proxy waits, after one side has closed, for the other side.

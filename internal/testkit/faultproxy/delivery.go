@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"vigil/internal/units"
+	"vigil/internal/base/units"
 )
 
 // Missed returns the numbers of the messages that were published with Publish to a subject matching

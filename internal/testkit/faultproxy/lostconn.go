@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/kitreport"
+	"vigil/internal/protocol/kitreport"
 )
 
 // This file decides which of the connections that a fault has affected must be replaced by their

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // messagesLimit is the maximum number of messages that are remembered. The oldest are dropped first.

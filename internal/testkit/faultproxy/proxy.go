@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/humantime"
+	"vigil/internal/base/humantime"
 	"vigil/internal/testkit/memnet"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // SubjectError is the error for an invalid subject.

@@ -6,7 +6,7 @@ import (
 	"net"
 	"sync"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // publisherConn is the connection of Publish. It reads and answers PINGs even while it is idle. The

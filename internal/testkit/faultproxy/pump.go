@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // This file forwards the data of a connection. Each direction has two goroutines: readLoop reads data into

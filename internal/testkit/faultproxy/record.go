@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/kitreport"
-	"vigil/internal/subject"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/kitreport"
+	"vigil/internal/protocol/subject"
+	"vigil/internal/protocol/wire"
 )
 
 // recordSubs is the maximum number of subscriptions that are remembered for one connection.

@@ -10,7 +10,7 @@ import (
 	"net/netip"
 	"time"
 
-	"vigil/internal/kitreport"
+	"vigil/internal/protocol/kitreport"
 )
 
 // maxReport is the maximum size of a report, in bytes.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/jsapi"
+	"vigil/internal/protocol/subject"
 )
 
 // This file finds out which subjects a connection reads from streams. Such a reader subscribes only to an

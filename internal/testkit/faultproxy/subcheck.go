@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // This file finds out whether the broker has accepted a SUB. The protocol has no answer for an accepted SUB,

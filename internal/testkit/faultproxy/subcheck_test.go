@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // The broker gets a PING after each SUB, and the client gets only the PONGs for its own PINGs, wherever the

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // subscription is a SUB of a client, until the client ends it, or a pull request.

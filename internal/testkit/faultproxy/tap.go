@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 const (

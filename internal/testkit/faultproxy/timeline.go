@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/humantime"
-	"vigil/internal/wire"
+	"vigil/internal/base/humantime"
+	"vigil/internal/protocol/wire"
 )
 
 // timelineLimit is the maximum number of events.

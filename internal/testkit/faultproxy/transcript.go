@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 const (

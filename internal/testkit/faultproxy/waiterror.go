@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/units"
+	"vigil/internal/base/units"
 )
 
 // This file writes error messages: a line that describes the failure, then the timeline, then the

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 func TestListen(t *testing.T) {

@@ -2,7 +2,7 @@ package jsclient
 
 //vigil:pure
 
-import "vigil/internal/jsapi"
+import "vigil/internal/protocol/jsapi"
 
 // clustering detects the answer of a server that has not loaded a consumer yet. In a cluster, such a
 // server sends the settings, with all counters at 0, and without the field "cluster".

@@ -3,7 +3,7 @@ package jsclient
 import (
 	"testing"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 func TestEmptyStateWithoutReplicas(t *testing.T) {

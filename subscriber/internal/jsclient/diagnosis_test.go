@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // idleLook has a consumer of the subject a that has delivered all its 5 messages.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/jsapi"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/jsapi"
+	"vigil/internal/protocol/wire"
 )
 
 // RequestState requests the state of the consumer with this name and number, and does not wait. The

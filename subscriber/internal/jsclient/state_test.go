@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 func TestParseState(t *testing.T) {

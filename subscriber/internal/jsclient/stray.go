@@ -5,7 +5,7 @@ package jsclient
 import (
 	"slices"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // StrayAction is what a reader does with a stray: a message of its durable consumer that does not

@@ -1,6 +1,6 @@
 package vfs
 
-import "vigil/internal/errno"
+import "vigil/internal/base/errno"
 
 // Releasing returns a file system that calls release if the process lacks descriptors. If that returns true, it repeats the operation once.
 func Releasing(fs FS, release func() bool) FS {

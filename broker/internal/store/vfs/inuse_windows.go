@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // CanBeInUse is true on systems where a [Directory] can return [ErrInUse].

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // unlinkPiece is the number of bytes that unlinkInPieces frees at a time.

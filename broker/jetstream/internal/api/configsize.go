@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"vigil/broker/internal/service"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // Size is the size of a stream or consumer without messages, in bytes. It depends only on the strings, lists and maps of

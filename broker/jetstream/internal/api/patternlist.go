@@ -2,7 +2,7 @@ package api
 
 import (
 	"vigil/broker/internal/store"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // A request can have a hundred thousand subjects or filters, and all streams wait while it is checked. So the checks

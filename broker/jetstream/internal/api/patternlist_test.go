@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // randomPatterns returns 1 to n valid patterns. Some have more tokens than a Tree has levels.

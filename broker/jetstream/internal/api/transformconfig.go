@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 )
 
 // transformConfig changes the subjects of messages before a stream stores them.

@@ -6,7 +6,7 @@ import (
 	"sort"
 
 	"vigil/broker/jetstream/internal/seqs"
-	"vigil/internal/wire"
+	"vigil/internal/protocol/wire"
 )
 
 // queue has IDs and their arrivals, the oldest at position 0. A generated ID needs 28 bytes, and no pointer. The lists are

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // maxClients is the maximum number of connected clients.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/units"
+	"vigil/internal/base/units"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"vigil/internal/units"
+	"vigil/internal/base/units"
 )
 
 // maxSize is the largest size that a flag accepts, in bytes. It is small enough to add up several

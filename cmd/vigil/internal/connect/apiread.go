@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/wait"
+	"vigil/internal/base/wait"
 	"vigil/publisher"
 )
 

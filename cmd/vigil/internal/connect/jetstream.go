@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/internal/cli"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // RegisterDomain adds --js-domain, for commands that call JetStreamConnector.

@@ -13,10 +13,10 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/base/wait"
 	"vigil/internal/cli"
 	"vigil/internal/doctor"
-	"vigil/internal/subject"
-	"vigil/internal/wait"
+	"vigil/internal/protocol/subject"
 )
 
 // doctorFlags are the flags of vigil doctor.

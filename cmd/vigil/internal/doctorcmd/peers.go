@@ -9,7 +9,7 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/client"
 	"vigil/internal/doctor"
-	"vigil/internal/subject"
+	"vigil/internal/protocol/subject"
 	"vigil/subscriber"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/internal/base/wait"
 	"vigil/internal/doctor"
-	"vigil/internal/wait"
 )
 
 func TestSeriesCountsTimeWithoutAnswer(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"vigil/internal/base/wait"
 	"vigil/internal/doctor"
 	"vigil/internal/overdue"
-	"vigil/internal/wait"
 )
 
 // silence ends the requests to a server that shows no sign of life. A server may need long for a list of its

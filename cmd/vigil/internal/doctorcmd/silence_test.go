@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/base/wait"
 	"vigil/internal/doctor"
 	"vigil/internal/testenv"
-	"vigil/internal/wait"
 	"vigil/publisher"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"vigil/internal/base/clienterr"
 	"vigil/internal/cli"
-	"vigil/internal/client/clienterr"
 	"vigil/subscriber"
 )
 

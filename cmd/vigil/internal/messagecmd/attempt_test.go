@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"vigil/internal/client/clienterr"
+	"vigil/internal/base/clienterr"
 	"vigil/subscriber"
 )
 

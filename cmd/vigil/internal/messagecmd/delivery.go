@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/internal/base/units"
 	"vigil/internal/cli"
 	"vigil/internal/client"
-	"vigil/internal/units"
 	"vigil/publisher"
 )
 

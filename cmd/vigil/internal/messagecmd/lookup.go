@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/base/units"
+	"vigil/internal/base/wait"
 	"vigil/internal/client"
-	"vigil/internal/jsapi"
-	"vigil/internal/units"
-	"vigil/internal/wait"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

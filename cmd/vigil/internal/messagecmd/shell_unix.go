@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"syscall"
 
-	"vigil/internal/errno"
+	"vigil/internal/base/errno"
 )
 
 // shellCommand returns a shell that runs line in its own process group. Ctrl-C at a terminal sends SIGINT to all

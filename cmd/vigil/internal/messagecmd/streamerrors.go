@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"vigil/internal/cli"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"vigil/internal/base/units"
 	"vigil/internal/cli"
-	"vigil/internal/units"
 )
 
 // unlimited is the value of a flag that requires no limit. A flag that is not given is 0, as in publisher.StreamConfig.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // streamInfo is the server's description of a stream.

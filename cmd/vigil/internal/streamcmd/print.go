@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/internal/cli"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // printer prints results as text, or as lines of JSON.

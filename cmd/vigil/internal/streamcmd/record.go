@@ -6,7 +6,7 @@ import (
 	"cmp"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // streamRecord is the line of --json for a stream. A limit of 0 is none.

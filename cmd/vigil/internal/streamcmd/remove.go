@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/internal/base/units"
 	"vigil/internal/cli"
-	"vigil/internal/jsapi"
-	"vigil/internal/units"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 )
 

@@ -5,7 +5,7 @@ package streamcmd
 import (
 	"errors"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 // retentionFlag is a pflag.Value for --retention.

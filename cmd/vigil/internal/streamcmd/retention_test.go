@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 )
 

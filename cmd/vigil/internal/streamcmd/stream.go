@@ -9,7 +9,7 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/cli"
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 	"vigil/publisher"
 )
 

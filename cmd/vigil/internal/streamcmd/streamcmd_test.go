@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/jsapi"
+	"vigil/internal/protocol/jsapi"
 )
 
 func TestAges(t *testing.T) {
