@@ -7,12 +7,12 @@ import (
 	"weak"
 
 	"vigil/connection"
-	"vigil/internal/failover/liveness"
+	"vigil/internal/failover/eventhub"
 	"vigil/internal/testenv"
 )
 
 func TestIteratorWithoutALoopIsFreed(t *testing.T) {
-	hub := new(liveness.Hub)
+	hub := new(eventhub.Hub)
 	ctx, cancel := context.WithCancel(t.Context())
 	kept := iterateEvents(ctx, hub)
 	hub.Emit(connection.Event{Kind: connection.EventConnected})

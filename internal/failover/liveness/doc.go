@@ -39,7 +39,7 @@
 //  4. When a server has answered, [Replacement.Due] decides when to close the stale connection.
 //  5. [MayBePaused] and [IsCutOff] decide how. A paused server gets a [Socket.HalfClose], so that it still reads what was
 //     published. A server that is cut off gets a [Reset].
-//  6. [Outage.Describe] decides on the deaf window and the risks that an EventResumed reports. [Hub.Emit] passes each
+//  6. [Outage.Describe] decides on the deaf window and the risks that an EventResumed reports. eventhub.Hub passes each
 //     event to all receivers.
 //
 // When the program closes a connection, [Socket.Finish] ends it as [Closing.Linger] decides.
