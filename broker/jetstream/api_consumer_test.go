@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
 )
@@ -49,7 +50,7 @@ func TestPauseAndResetSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	b := start(t, dir)
-	nc := connect(t, b.URL())
+	nc := streamtest.Connect(t, b.URL())
 	askAPI(nc, "STREAM.CREATE.S", `{"name":"S"}`)
 	askAPI(nc, "CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit"}}`)
 	askAPI(nc, "CONSUMER.CREATE.S.d", `{"stream_name":"S","config":{"direct":true,"deliver_subject":"d"}}`)
@@ -64,7 +65,7 @@ func TestPauseAndResetSurviveRestart(t *testing.T) {
 	nc.Close()
 	stop(t, b)
 
-	nc = connect(t, start(t, dir).URL())
+	nc = streamtest.Connect(t, start(t, dir).URL())
 	info := fmt.Sprint(withoutTimes(askAPI(nc, "CONSUMER.INFO.S.c", "")))
 	for _, want := range []string{"paused:true", "delivered:map[consumer_seq:0 stream_seq:1]", "num_ack_pending:0", "num_pending:2"} {
 		if !strings.Contains(info, want) {
@@ -87,7 +88,7 @@ func TestStalePinnedClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pinned.Close()
-	standby := connect(t, b.URL())
+	standby := streamtest.Connect(t, b.URL())
 	askAPI(standby, "STREAM.CREATE.S", `{"name":"S","storage":"memory"}`)
 	askAPI(standby, "CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c",
 		"priority_policy":"pinned_client","priority_groups":["g"],"priority_timeout":3600000000000}}`)

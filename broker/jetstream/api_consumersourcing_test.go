@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 )
@@ -107,7 +108,7 @@ func TestStockCopiesStreams(t *testing.T) {
 	b, leafPort := start(t, ""), testenv.Port(t)
 	stock := natsserver.Start(t, server.Options{JetStream: true, StoreDir: t.TempDir(),
 		LeafNode: server.LeafNodeOpts{Host: "127.0.0.1", Port: leafPort, AuthTimeout: testenv.Patience.Seconds()}})
-	nc := connect(t, b.URL())
+	nc := streamtest.Connect(t, b.URL())
 	relay(t, nc.ConnectedAddr(), net.JoinHostPort("127.0.0.1", strconv.Itoa(leafPort)))
 	origin, copies := newRecorder(t, b.URL()).js, newRecorder(t, stock.ClientURL())
 

@@ -9,8 +9,6 @@ import (
 
 const MaxMeasurementAge = maxMeasurementAge
 
-var Ask = ask
-
 // SetDiskSpace replaces the function that measures the disk.
 func SetDiskSpace(streams broker.Participant, space func(string) vfs.Space) {
 	streams.(*streamService).diskGuard.space = space

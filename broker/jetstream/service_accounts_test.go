@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
 )
@@ -44,7 +45,7 @@ func TestAccounts(t *testing.T) {
 	}
 	b, clients := begin()
 	for _, request := range []string{"$JS.API.INFO", `$JS.API.STREAM.CREATE.S {"name":"S"}`} {
-		if got := ask(t, clients["C"], request); !strings.Contains(errorOf(got), "not enabled for account") {
+		if got := streamtest.Ask(t, clients["C"], request); !strings.Contains(errorOf(got), "not enabled for account") {
 			t.Errorf("%s in an account without streams: %v", request, got)
 		}
 	}
@@ -54,40 +55,40 @@ func TestAccounts(t *testing.T) {
 	for _, storage := range []string{"file", "memory"} {
 		name := "S-" + storage
 		for i, account := range []string{"A", "B"} {
-			got := ask(t, clients[account], `$JS.API.STREAM.CREATE.`+name+` {"name":"`+name+`","storage":"`+storage+`"}`)
+			got := streamtest.Ask(t, clients[account], `$JS.API.STREAM.CREATE.`+name+` {"name":"`+name+`","storage":"`+storage+`"}`)
 			if refused := account == "B" && storage == "memory"; refused != (got["error"] != nil) {
 				t.Errorf("%s: %s is created: %v", account, name, got)
 			}
 			for n := range i + 1 {
-				if got := ask(t, clients["A"], name); got["seq"] == nil {
+				if got := streamtest.Ask(t, clients["A"], name); got["seq"] == nil {
 					t.Errorf("message %d: %v", n, got)
 				}
 			}
 		}
 	}
-	if got := ask(t, clients["B"], "S-file "+strings.Repeat("x", 1000)); got["seq"] != 1.0 {
+	if got := streamtest.Ask(t, clients["B"], "S-file "+strings.Repeat("x", 1000)); got["seq"] != 1.0 {
 		t.Errorf("the first message of B: %v", got)
 	}
-	if got := ask(t, clients["B"], "S-file"); !strings.Contains(errorOf(got), "limits exceeded for account") {
+	if got := streamtest.Ask(t, clients["B"], "S-file"); !strings.Contains(errorOf(got), "limits exceeded for account") {
 		t.Errorf("a message above the account's limit: %v", got)
 	}
-	if got := ask(t, clients["A"], "S-file"); got["seq"] != 4.0 {
+	if got := streamtest.Ask(t, clients["A"], "S-file"); got["seq"] != 4.0 {
 		t.Errorf("a message in another account: %v", got)
 	}
 	for i, name := range []string{"one", "two"} {
-		got := ask(t, clients["B"], `$JS.API.CONSUMER.CREATE.S-file.`+name+` {"stream_name":"S-file","config":{"durable_name":"`+name+`"}}`)
+		got := streamtest.Ask(t, clients["B"], `$JS.API.CONSUMER.CREATE.S-file.`+name+` {"stream_name":"S-file","config":{"durable_name":"`+name+`"}}`)
 		if (got["error"] != nil) != (i == 1) {
 			t.Errorf("consumer %s: %v", name, got)
 		}
 	}
-	if info := ask(t, clients["B"], "$JS.API.INFO"); info["streams"] != 1.0 || info["limits"].(map[string]any)["max_storage"] != 1050.0 {
+	if info := streamtest.Ask(t, clients["B"], "$JS.API.INFO"); info["streams"] != 1.0 || info["limits"].(map[string]any)["max_storage"] != 1050.0 {
 		t.Errorf("B's account: %v", info)
 	}
 	stop(t, b)
 
 	b, clients = begin()
 	for account, want := range map[string]float64{"A": 4, "B": 1} {
-		info := ask(t, clients[account], "$JS.API.STREAM.INFO.S-file")
+		info := streamtest.Ask(t, clients[account], "$JS.API.STREAM.INFO.S-file")
 		if state, _ := info["state"].(map[string]any); state["messages"] != want {
 			t.Errorf("%s has %v after a restart, want %v messages", account, info, want)
 		}
@@ -100,7 +101,7 @@ func TestAccounts(t *testing.T) {
 	stop(t, b)
 	accounts = append(accounts, Account{Name: "B"})
 	b, clients = begin()
-	if got := ask(t, clients["B"], "S-file"); got["seq"] != 2.0 {
+	if got := streamtest.Ask(t, clients["B"], "S-file"); got["seq"] != 2.0 {
 		t.Errorf("a message after JetStream was disabled for a while: %v", got)
 	}
 	stop(t, b)
@@ -183,7 +184,7 @@ func TestStreamsWithLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	if got := ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`); got["error"] != nil {
+	if got := streamtest.Ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`); got["error"] != nil {
 		t.Error(got)
 	}
 }
@@ -268,11 +269,13 @@ func TestDeliveriesAreStoredOnce(t *testing.T) {
 		`$JS.API.STREAM.CREATE.S {"name":"S","subjects":["s"]}`, `$JS.API.STREAM.CREATE.COPY {"name":"COPY","subjects":["copy"]}`, "s 1", "s 2",
 		`$JS.API.CONSUMER.CREATE.S.c {"stream_name":"S","config":{"durable_name":"c","deliver_subject":"copy","ack_policy":"explicit"}}`,
 	} {
-		if got := ask(t, nc, request); got["error"] != nil {
+		if got := streamtest.Ask(t, nc, request); got["error"] != nil {
 			t.Fatalf("%s: %v", request, got)
 		}
 	}
-	stored := func() any { return ask(t, nc, "$JS.API.STREAM.INFO.COPY")["state"].(map[string]any)["messages"] }
+	stored := func() any {
+		return streamtest.Ask(t, nc, "$JS.API.STREAM.INFO.COPY")["state"].(map[string]any)["messages"]
+	}
 	testenv.Eventually(t, "the first copy", func() bool { return stored() != 0.0 })
 	for range 50 { // each request gives the broker time to send more
 		if n := stored(); n != 2.0 {
@@ -293,9 +296,9 @@ func TestRequestsMatchTheirSubjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","subjects":["s.*"],"allow_direct":true}`)
-	ask(t, nc, "s.public 1")
-	ask(t, nc, "s.secret 2")
+	streamtest.Ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","subjects":["s.*"],"allow_direct":true}`)
+	streamtest.Ask(t, nc, "s.public 1")
+	streamtest.Ask(t, nc, "s.secret 2")
 	for payload, want := range map[string]string{
 		"": "1", `{"no_hdr":true}`: "1",
 		`{"last_by_subj":"s.secret"}`: "408", `{"last_by_subj":"","next_by_subj":">","batch":9}`: "408", `{"seq":2}`: "408", `{"batch":2}`: "408",
@@ -309,11 +312,11 @@ func TestRequestsMatchTheirSubjects(t *testing.T) {
 		}
 	}
 	for _, request := range []string{"STREAM.DELETE.S.x", "STREAM.PURGE.S.x", "STREAM.INFO.S.x", "CONSUMER.NAMES.S.x"} {
-		if got := ask(t, nc, "$JS.API."+request); got["error"] == nil {
+		if got := streamtest.Ask(t, nc, "$JS.API."+request); got["error"] == nil {
 			t.Errorf("%s: %v", request, got)
 		}
 	}
-	if info := ask(t, nc, "$JS.API.STREAM.INFO.S"); info["state"].(map[string]any)["messages"] != 2.0 {
+	if info := streamtest.Ask(t, nc, "$JS.API.STREAM.INFO.S"); info["state"].(map[string]any)["messages"] != 2.0 {
 		t.Errorf("afterwards the stream is %v", info)
 	}
 }

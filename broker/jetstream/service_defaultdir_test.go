@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -24,7 +25,7 @@ func asNewUser(t *testing.T) (home string) {
 // storeOrder stores a message in a new stream S, and stops the broker.
 func storeOrder(t *testing.T, dir, text string) {
 	b := start(t, dir)
-	nc := connect(t, b.URL())
+	nc := streamtest.Connect(t, b.URL())
 	mustAsk(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","subjects":["s"]}`)
 	mustAsk(t, nc, "s "+text)
 	nc.Close()
@@ -35,7 +36,7 @@ func storeOrder(t *testing.T, dir, text string) {
 func wantOrder(t *testing.T, dir, want string) {
 	t.Helper()
 	b := start(t, dir)
-	nc := connect(t, b.URL())
+	nc := streamtest.Connect(t, b.URL())
 	js, err := nc.JetStream()
 	testenv.Must(t, err)
 	if m, err := js.GetMsg("S", 1); err != nil || string(m.Data) != want {

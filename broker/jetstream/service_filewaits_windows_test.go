@@ -13,6 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store/vfs"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -54,7 +55,7 @@ func TestAnotherProgramHasFilesOpen(t *testing.T) {
 		var err error
 		b, err = broker.Start(broker.Config{Host: "127.0.0.1", Port: broker.RandomPort, Participants: []broker.Participant{streams}})
 		testenv.Must(t, err)
-		js, err = connect(t, b.URL()).JetStream(nats.MaxWait(testenv.Patience))
+		js, err = streamtest.Connect(t, b.URL()).JetStream(nats.MaxWait(testenv.Patience))
 		testenv.Must(t, err)
 	}
 	fillJournal := func(stream string) {

@@ -13,6 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -58,7 +59,7 @@ func TestMonitoringAtALimit(t *testing.T) {
 			testenv.Must(t, err)
 			defer stop(t, b)
 			addr := b.MonitorAddr().String()
-			js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+			js, err := jetstream.New(streamtest.Connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
 			testenv.Must(t, err)
 			stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s.*"}, Storage: c.storage})
 			testenv.Must(t, err)
@@ -93,7 +94,7 @@ func TestMonitoringNamesIDsThatFillTheBudget(t *testing.T) {
 		Participants: []broker.Participant{New(Config{MaxMemory: 100 * mb})}})
 	testenv.Must(t, err)
 	defer stop(t, b)
-	js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+	js, err := jetstream.New(streamtest.Connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
 	testenv.Must(t, err)
 	_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage, Duplicates: time.Hour})
 	testenv.Must(t, err)
@@ -110,7 +111,7 @@ func TestLimitForStorageInMonitoring(t *testing.T) {
 		b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{streams}})
 		testenv.Must(t, err)
 		defer stop(t, b)
-		js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+		js, err := jetstream.New(streamtest.Connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
 		testenv.Must(t, err)
 		_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"})
 		testenv.Must(t, err)
@@ -132,7 +133,7 @@ func TestPageIgnoresAReplacedConsumer(t *testing.T) {
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{New(Config{})}})
 	testenv.Must(t, err)
 	defer stop(t, b)
-	js, err := jetstream.New(connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
+	js, err := jetstream.New(streamtest.Connect(t, b.URL()), jetstream.WithDefaultTimeout(testenv.Patience))
 	testenv.Must(t, err)
 	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage})
 	testenv.Must(t, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -26,7 +27,7 @@ func TestSetAccounts(t *testing.T) {
 	}
 	want := func(request, text string) {
 		t.Helper()
-		if got := fmt.Sprint(ask(t, a, request)); !strings.Contains(got, text) {
+		if got := fmt.Sprint(streamtest.Ask(t, a, request)); !strings.Contains(got, text) {
 			t.Errorf("%s: %s, want %s", request, got, text)
 		}
 	}
@@ -37,8 +38,8 @@ func TestSetAccounts(t *testing.T) {
 		}
 		return string(ack.Data), nil
 	}
-	ask(t, clients["B"], `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
-	ask(t, clients["B"], "S")
+	streamtest.Ask(t, clients["B"], `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
+	streamtest.Ask(t, clients["B"], "S")
 	want("$JS.API.INFO", "not enabled for account")
 
 	set(Account{Name: "A", MaxStreams: 1})
@@ -69,7 +70,7 @@ func TestSetAccounts(t *testing.T) {
 	if ack, err := publish("2"); !strings.Contains(ack, `"duplicate":true`) {
 		t.Errorf("a repeated message: %s, %v", ack, err)
 	}
-	if got := ask(t, clients["B"], "S"); got["seq"] != 2.0 {
+	if got := streamtest.Ask(t, clients["B"], "S"); got["seq"] != 2.0 {
 		t.Errorf("the other account: %v", got)
 	}
 	if SetAccounts(streams, []Account{{Name: "A"}, {Name: "A"}}) == nil {
@@ -88,9 +89,9 @@ func TestPullOverTwoLinks(t *testing.T) {
 	}
 	_, clients := startWithAccounts(t, NewFor(Config{}, []Account{{Name: "A"}}), []broker.Account{imports("B", "A"), imports("C", "B")}, "C")
 	c := clients["C"]
-	ask(t, c, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
-	ask(t, c, `$JS.API.CONSUMER.CREATE.S.C {"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}`)
-	ask(t, c, "S text")
+	streamtest.Ask(t, c, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
+	streamtest.Ask(t, c, `$JS.API.CONSUMER.CREATE.S.C {"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}`)
+	streamtest.Ask(t, c, "S text")
 	if m, err := c.Request("$JS.API.CONSUMER.MSG.NEXT.S.C", nil, testenv.Patience); err != nil || string(m.Data) != "text" {
 		t.Errorf("got %v, %v", m, err)
 	}
@@ -110,7 +111,7 @@ func startWithAccounts(t *testing.T, streams broker.Participant, accounts []brok
 	t.Cleanup(func() { stop(t, b) })
 	clients := make(map[string]*nats.Conn)
 	for _, name := range names {
-		clients[name] = connect(t, strings.Replace(b.URL(), "//", "//"+name+":secret@", 1))
+		clients[name] = streamtest.Connect(t, strings.Replace(b.URL(), "//", "//"+name+":secret@", 1))
 	}
 	return b, clients
 }

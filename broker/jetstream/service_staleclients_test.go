@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
 )
@@ -72,7 +73,7 @@ func TestStaleClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stale.Close()
-	js, err := jetstream.New(connect(t, b.URL()))
+	js, err := jetstream.New(streamtest.Connect(t, b.URL()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,12 +121,12 @@ func TestStaleClient(t *testing.T) {
 	}
 	l.losePower(t)
 	lostAt := time.Now()
-	if m := first(connect(t, b.URL())); sequence(t, m) != 2 {
+	if m := first(streamtest.Connect(t, b.URL())); sequence(t, m) != 2 {
 		t.Errorf("message %d was redelivered, want 2", sequence(t, m))
 	}
 	t.Logf("another client got the message after %v", time.Since(lostAt))
 	busy.Close()
-	if m, err := next(connect(t, b.URL()), 300*time.Millisecond); err == nil {
+	if m, err := next(streamtest.Connect(t, b.URL()), 300*time.Millisecond); err == nil {
 		t.Errorf("message %d was redelivered after its client had closed the connection", sequence(t, m))
 	}
 }

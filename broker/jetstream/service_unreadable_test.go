@@ -18,6 +18,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -52,7 +53,7 @@ func (r *unreadableRig) start() {
 	r.streams.journalSize = 20_000
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{r.streams}})
 	testenv.Must(r.t, err)
-	r.nc = connect(r.t, b.URL())
+	r.nc = streamtest.Connect(r.t, b.URL())
 	r.stop = sync.OnceFunc(func() {
 		r.nc.Close()
 		stop(r.t, b)

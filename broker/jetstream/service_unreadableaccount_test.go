@@ -12,6 +12,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/streamtest"
 )
 
 // If the configuration of a stream in an added account cannot be decoded, only that stream is stopped.
@@ -38,7 +39,7 @@ func TestAddAccountWithUnreadableStream(t *testing.T) {
 	_, clients := startWithAccounts(t, streams, nil, "A", "B", "C")
 	want := func(account, request, text string) {
 		t.Helper()
-		if got := fmt.Sprint(ask(t, clients[account], request)); !strings.Contains(got, text) {
+		if got := fmt.Sprint(streamtest.Ask(t, clients[account], request)); !strings.Contains(got, text) {
 			t.Errorf("%s in account %s: %s, want %s", request, account, got, text)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -17,9 +18,9 @@ func TestDeliveryThatRequestsReport(t *testing.T) {
 	accounts := []broker.Account{{Name: "A", Rules: &broker.AccountRules{Imports: imports}}}
 	_, clients := startWithAccounts(t, NewFor(Config{}, []Account{{Name: "A"}}), accounts, "A")
 	c := clients["A"]
-	ask(t, c, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
-	ask(t, c, `$JS.API.CONSUMER.CREATE.S.C {"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}`)
-	ask(t, c, "S {}")
+	streamtest.Ask(t, c, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
+	streamtest.Ask(t, c, `$JS.API.CONSUMER.CREATE.S.C {"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}`)
+	streamtest.Ask(t, c, "S {}")
 	testenv.MustGet[*nats.Subscription](t)(c.SubscribeSync("report"))
 	reports := testenv.MustGet[*nats.Subscription](t)(c.SubscribeSync("$JS.ACK.>"))
 	testenv.Must(t, c.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.C", "report", nil))

@@ -13,6 +13,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/brokertest"
 	"vigil/broker/jetstream"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -27,9 +28,9 @@ func connectToStore(t *testing.T, dir string) *nats.Conn {
 
 // deliverJob stores one message in the stream JOBS, and returns it as the consumer C has delivered it.
 func deliverJob(t *testing.T, nc *nats.Conn) *nats.Msg {
-	jetstream.Ask(t, nc, `$JS.API.STREAM.CREATE.JOBS {"name":"JOBS"}`)
-	jetstream.Ask(t, nc, `$JS.API.CONSUMER.CREATE.JOBS.C {"stream_name":"JOBS","config":{"durable_name":"C","ack_policy":"explicit"}}`)
-	jetstream.Ask(t, nc, "JOBS job")
+	streamtest.Ask(t, nc, `$JS.API.STREAM.CREATE.JOBS {"name":"JOBS"}`)
+	streamtest.Ask(t, nc, `$JS.API.CONSUMER.CREATE.JOBS.C {"stream_name":"JOBS","config":{"durable_name":"C","ack_policy":"explicit"}}`)
+	streamtest.Ask(t, nc, "JOBS job")
 	return testenv.MustGet[*nats.Msg](t)(nc.Request("$JS.API.CONSUMER.MSG.NEXT.JOBS.C", nil, testenv.Patience))
 }
 
@@ -43,13 +44,13 @@ func TestAckIsWrittenSoon(t *testing.T) {
 				testenv.Must(t, deliverJob(t, nc).Ack())
 				time.Sleep(90 * time.Millisecond)
 				if isBusy {
-					jetstream.Ask(t, nc, "$JS.API.INFO")
+					streamtest.Ask(t, nc, "$JS.API.INFO")
 				}
 				time.Sleep(10 * time.Millisecond)
 				synctest.Wait()
 				testenv.Must(t, os.CopyFS(crashed, os.DirFS(dir)))
 
-				info := jetstream.Ask(t, connectToStore(t, crashed), "$JS.API.CONSUMER.INFO.JOBS.C")
+				info := streamtest.Ask(t, connectToStore(t, crashed), "$JS.API.CONSUMER.INFO.JOBS.C")
 				if info["num_pending"] != 0. || info["num_ack_pending"] != 0. {
 					t.Errorf("the ack is lost: %v", info)
 				}

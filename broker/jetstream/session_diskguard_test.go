@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker/internal/store/vfs"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -77,7 +78,7 @@ func TestSmallDisk(t *testing.T) {
 		_ = child.Process.Kill()
 		_ = child.Wait()
 	}()
-	js, err := jetstream.New(connect(t, fmt.Sprintf("nats://127.0.0.1:%d", port)))
+	js, err := jetstream.New(streamtest.Connect(t, fmt.Sprintf("nats://127.0.0.1:%d", port)))
 	if err != nil {
 		t.Fatal(err)
 	}

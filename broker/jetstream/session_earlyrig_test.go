@@ -15,6 +15,7 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -140,7 +141,7 @@ func (r *diskRig) do(step string) error {
 func moreFields(fields string) string { return strings.TrimSuffix(","+fields, ",") }
 
 func (r *diskRig) create(subject, config string) error {
-	if failure := jetstream.Ask(r.t, r.a, "$JS.API"+subject+" "+config)["error"]; failure != nil {
+	if failure := streamtest.Ask(r.t, r.a, "$JS.API"+subject+" "+config)["error"]; failure != nil {
 		return fmt.Errorf("%v", failure)
 	}
 	return nil

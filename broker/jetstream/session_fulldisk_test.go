@@ -18,6 +18,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -34,7 +35,7 @@ func TestFullDisk(t *testing.T) {
 		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", nats.InProcessServer(b)))
 		defer nc.Close()
 		for _, storage := range []string{"file", "memory"} {
-			if got := jetstream.Ask(t, nc, fmt.Sprintf(`$JS.API.STREAM.CREATE.%s {"name":%[1]q,"storage":%[1]q}`, storage)); got["error"] != nil {
+			if got := streamtest.Ask(t, nc, fmt.Sprintf(`$JS.API.STREAM.CREATE.%s {"name":%[1]q,"storage":%[1]q}`, storage)); got["error"] != nil {
 				t.Fatal(got)
 			}
 		}
@@ -46,10 +47,10 @@ func TestFullDisk(t *testing.T) {
 		}{{100 * mb, "", true}, {9 * mb, "", false}, {10*mb + 10_000, "", true}, {10*mb + 10_000, large, false}, {12 * mb, large, true}, {0, "", false}, {20 * mb, "", true}} {
 			free.Store(step.free)
 			time.Sleep(jetstream.MaxMeasurementAge) // the next message finds a measurement of at least this age
-			if got := jetstream.Ask(t, nc, "file"+step.text); (got["error"] == nil) != step.taken || !step.taken && got["error"].(map[string]any)["err_code"] != 10023. {
+			if got := streamtest.Ask(t, nc, "file"+step.text); (got["error"] == nil) != step.taken || !step.taken && got["error"].(map[string]any)["err_code"] != 10023. {
 				t.Errorf("with %d bytes free, storing %d bytes: %v", step.free, len(step.text), got)
 			}
-			if got := jetstream.Ask(t, nc, "memory"); got["error"] != nil {
+			if got := streamtest.Ask(t, nc, "memory"); got["error"] != nil {
 				t.Errorf("with %d bytes free, storing in memory: %v", step.free, got)
 			}
 		}
@@ -68,15 +69,15 @@ func TestPurgeFreesFilesOnFullDisk(t *testing.T) {
 		b := brokertest.Start(t, brokertest.Config{Broker: broker.Config{Participants: []broker.Participant{streams}}})
 		nc := testenv.MustGet[*nats.Conn](t)(nats.Connect("", nats.InProcessServer(b)))
 		defer nc.Close()
-		jetstream.Ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S"}`)
-		jetstream.Ask(t, nc, "S "+strings.Repeat("x", mb/2))
+		streamtest.Ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S"}`)
+		streamtest.Ask(t, nc, "S "+strings.Repeat("x", mb/2))
 		segment := filepath.Join(dir, "vigil-store", "streams", "1", "0")
 		_, err := os.Stat(segment)
 		testenv.Must(t, err)
 
 		free.Store(0)
 		time.Sleep(jetstream.MaxMeasurementAge)
-		answer := jetstream.Ask(t, nc, "$JS.API.STREAM.PURGE.S")
+		answer := streamtest.Ask(t, nc, "$JS.API.STREAM.PURGE.S")
 		_, err = os.Stat(segment)
 		if !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the file of the message is not removed (%v) after the answer %v", err, answer)

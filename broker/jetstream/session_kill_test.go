@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
 )
@@ -143,7 +144,7 @@ func TestKilledBroker(t *testing.T) {
 			t.Fatalf("%d of %d messages were not received", len(missing), len(acknowledged))
 		}
 	}
-	awaitCopied(int(ask(t, nc, "$JS.API.STREAM.INFO.ORDERS")["state"].(map[string]any)["messages"].(float64)))
+	awaitCopied(int(streamtest.Ask(t, nc, "$JS.API.STREAM.INFO.ORDERS")["state"].(map[string]any)["messages"].(float64)))
 	consuming.Stop()
 	<-consuming.Closed()
 	_ = child.Process.Kill()

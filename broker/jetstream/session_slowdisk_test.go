@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 )
@@ -88,7 +89,7 @@ func startOnSlowDisk(b *testing.B) (url string) {
 }
 
 func (row slowDiskRow) measure(b *testing.B, url string) {
-	nc := connect(b, url)
+	nc := streamtest.Connect(b, url)
 	for _, setup := range [][2]string{
 		{"$JS.API.STREAM.CREATE.DISK", `{"name":"DISK"}`},
 		{"$JS.API.STREAM.CREATE.MEMORY", `{"name":"MEMORY","storage":"memory"}`},
@@ -107,7 +108,7 @@ func (row slowDiskRow) measure(b *testing.B, url string) {
 	defer writer.Wait()
 	defer stopWriter()
 	if row.written != "" {
-		other := connect(b, url)
+		other := streamtest.Connect(b, url)
 		writer.Go(func() { keepWriting(ctx, b, other, row.written) })
 	}
 	operations := int64(b.N * row.parallel)

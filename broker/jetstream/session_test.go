@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -19,13 +20,13 @@ func BenchmarkSession(b *testing.B) {
 	}{{"memory", 1, 1}, {"memory", 1, 1000}, {"file", 16, 1}, {"file", 1, 1000}} {
 		b.Run(fmt.Sprintf("%s/publishers=%d/window=%d", c.storage, c.publishers, c.window), func(b *testing.B) {
 			url := start(b, b.TempDir()).URL()
-			if _, err := connect(b, url).Request("$JS.API.STREAM.CREATE.S", fmt.Appendf(nil, `{"name":"S","storage":%q,"max_msgs":10000}`, c.storage), testenv.Patience); err != nil {
+			if _, err := streamtest.Connect(b, url).Request("$JS.API.STREAM.CREATE.S", fmt.Appendf(nil, `{"name":"S","storage":%q,"max_msgs":10000}`, c.storage), testenv.Patience); err != nil {
 				b.Fatal(err)
 			}
 			var publishers sync.WaitGroup
 			b.ResetTimer()
 			for range c.publishers {
-				nc := connect(b, url)
+				nc := streamtest.Connect(b, url)
 				publishers.Go(func() {
 					if err := publishInWindows(nc, b.N/c.publishers, c.window); err != nil {
 						b.Error(err)

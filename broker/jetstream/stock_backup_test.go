@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -30,7 +31,7 @@ func TestBackupBetweenBrokers(t *testing.T) {
 		return bytes.HasPrefix(block, []byte("cmp"))
 	})
 	p.stop()
-	wants["files"], archives["files"] = wants["nats-server"], compress(tarOf(storeFiles(t, dir)))
+	wants["files"], archives["files"] = wants["nats-server"], streamtest.Compress(streamtest.TarOf(storeFiles(t, dir)))
 	p.start()
 	for _, from := range []string{"nats-server", "files", "Vigil"} {
 		for i, to := range []string{"Vigil", "nats-server"} {

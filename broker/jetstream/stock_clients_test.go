@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 )
@@ -64,7 +65,7 @@ type recorder struct {
 }
 
 func newRecorder(t *testing.T, url string) *recorder {
-	nc := connect(t, url)
+	nc := streamtest.Connect(t, url)
 	old, err := nc.JetStream(nats.MaxWait(testenv.Patience))
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsclient"
 	"vigil/internal/testenv/natsserver"
@@ -155,17 +156,17 @@ var (
 // maybe sets a field of an object with a probability of 1/n.
 func (p *brokerPair) maybe(object map[string]any, n int, field string, values ...any) {
 	if p.rand.IntN(n) == 0 {
-		object[field] = pick(p.rand, values...)
+		object[field] = streamtest.Pick(p.rand, values...)
 	}
 }
 
 func (p *brokerPair) step() {
-	stream, consumer := pick(p.rand, streamNames...), pick(p.rand, consumerNames...)
+	stream, consumer := streamtest.Pick(p.rand, streamNames...), streamtest.Pick(p.rand, consumerNames...)
 	at := stream + "." + consumer
 	switch n := p.rand.IntN(100); {
 	case n < 14 && p.restarted: // after a restart, nats-server has old sequences and configurations
 	case n < 6:
-		verb := pick(p.rand, "STREAM.CREATE.", "STREAM.UPDATE.")
+		verb := streamtest.Pick(p.rand, "STREAM.CREATE.", "STREAM.UPDATE.")
 		config := p.streamConfig(stream)
 		if verb == "STREAM.UPDATE." {
 			delete(config, "first_seq") // nats-server would purge the stream at its next start
@@ -175,12 +176,12 @@ func (p *brokerPair) step() {
 		}
 	case n < 14:
 		config := p.consumerConfig(stream, consumer)
-		action := pick(p.rand, "", "create", "update")
+		action := streamtest.Pick(p.rand, "", "create", "update")
 		if !p.removesFilter(at, config) {
 			p.api("CONSUMER.CREATE."+at, map[string]any{"stream_name": stream, "config": config, "action": action})
 		}
 	case n < 50:
-		p.publish(pick(p.rand, subjectsOf[stream]...))
+		p.publish(streamtest.Pick(p.rand, subjectsOf[stream]...))
 	case n < 68:
 		p.fetch(at)
 	case n < 82:
@@ -196,7 +197,7 @@ func (p *brokerPair) step() {
 	case n < 92:
 		p.api("STREAM.PURGE."+stream, p.purgeRequest(stream))
 	case n < 94:
-		p.api(pick(p.rand, "STREAM.NAMES", "STREAM.LIST", "CONSUMER.NAMES."+stream, "CONSUMER.LIST."+stream), nil)
+		p.api(streamtest.Pick(p.rand, "STREAM.NAMES", "STREAM.LIST", "CONSUMER.NAMES."+stream, "CONSUMER.LIST."+stream), nil)
 	case n < 96:
 		p.api("CONSUMER.DELETE."+at, nil)
 	case n < 97:
@@ -207,7 +208,7 @@ func (p *brokerPair) step() {
 		p.start()
 		p.ignoreSeqs, p.restarted = true, true
 	default:
-		p.message("$JS.API.DIRECT.GET."+stream+"."+pick(p.rand, subjectsOf[stream]...), nil, nil)
+		p.message("$JS.API.DIRECT.GET."+stream+"."+streamtest.Pick(p.rand, subjectsOf[stream]...), nil, nil)
 	}
 }
 
@@ -319,7 +320,7 @@ func (p *brokerPair) publish(subject string) {
 		{"Other", 4, []string{"value"}},
 	} {
 		if p.rand.IntN(field.one) == 0 {
-			h.Set(field.name, pick(p.rand, field.values...))
+			h.Set(field.name, streamtest.Pick(p.rand, field.values...))
 		}
 	}
 	if p.restarted { // nats-server has forgotten the IDs of deleted messages
@@ -451,7 +452,7 @@ func (p *brokerPair) acknowledge() {
 		return
 	}
 	i := p.rand.IntN(len(p.acks))
-	ack := pick(p.rand, "", "+ACK", "+ACK", "-NAK", "+TERM", "+WPI", `-NAK {"delay": 3600000000000}`)
+	ack := streamtest.Pick(p.rand, "", "+ACK", "+ACK", "-NAK", "+TERM", "+WPI", `-NAK {"delay": 3600000000000}`)
 	p.answer(p.acks[i], ack)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/protocol/subject"
 	"vigil/internal/testenv"
 )
@@ -44,7 +45,7 @@ func (p *brokerPair) playFeatures() {
 		case n == 3:
 			p.fastBatch(fmt.Sprint("fast", i))
 		default:
-			p.message(pick(p.rand, "s.a", "s.b"), p.featureHeaders(), pick(p.rand, nil, nil, []byte("x")))
+			p.message(streamtest.Pick(p.rand, "s.a", "s.b"), p.featureHeaders(), streamtest.Pick(p.rand, nil, nil, []byte("x")))
 		}
 	}
 	p.api("STREAM.INFO.S", map[string]any{"subjects_filter": ">"})
@@ -75,7 +76,7 @@ func (p *brokerPair) featureHeaders() nats.Header {
 	h := nats.Header{}
 	maybe := func(n int, name string, values ...string) {
 		if p.rand.IntN(n) == 0 {
-			h.Set(name, pick(p.rand, values...))
+			h.Set(name, streamtest.Pick(p.rand, values...))
 		}
 	}
 	switch p.rand.IntN(9) {
@@ -96,34 +97,34 @@ func (p *brokerPair) featureHeaders() nats.Header {
 	case 5:
 		maybe(1, headerRollup, "sub", "ALL", "x")
 	case 6:
-		maybe(1, pick(p.rand, expectedLastSeq, expectedSubjectSeq, headerMsgID, headerMsgID, headerStreamSource, "nats-ttl"), "0", "1", "2")
+		maybe(1, streamtest.Pick(p.rand, expectedLastSeq, expectedSubjectSeq, headerMsgID, headerMsgID, headerStreamSource, "nats-ttl"), "0", "1", "2")
 	}
 	return h
 }
 
 func (p *brokerPair) atomicBatch(id string) {
 	for number, last := 1, 1+p.rand.IntN(3); number <= last; number++ {
-		h := pick(p.rand, p.featureHeaders(), nats.Header{headerIncrement: {"2"}}, nats.Header{}, nats.Header{})
+		h := streamtest.Pick(p.rand, p.featureHeaders(), nats.Header{headerIncrement: {"2"}}, nats.Header{}, nats.Header{})
 		h.Set(headerBatchID, id)
 		h.Set("Nats-Batch-Sequence", fmt.Sprint(number+p.rand.IntN(20)/19))
 		if number == last {
-			h.Set(headerBatchCommit, pick(p.rand, "1", "1", "1", "eob", "x"))
+			h.Set(headerBatchCommit, streamtest.Pick(p.rand, "1", "1", "1", "eob", "x"))
 		}
-		p.message(pick(p.rand, "s.a", "s.b"), h, nil)
+		p.message(streamtest.Pick(p.rand, "s.a", "s.b"), h, nil)
 	}
 }
 
 // fastBatch sends a batch with gaps and refused messages, and compares all answers.
 func (p *brokerPair) fastBatch(id string) {
 	var batch []*nats.Msg
-	prefix := fmt.Sprintf("fast.%s.%d.%s.", id, 1+p.rand.IntN(3), pick(p.rand, "ok", "fail"))
+	prefix := fmt.Sprintf("fast.%s.%d.%s.", id, 1+p.rand.IntN(3), streamtest.Pick(p.rand, "ok", "fail"))
 	for number, last := 1, 1+p.rand.IntN(6); number <= last; number += 1 + p.rand.IntN(8)/7 {
 		operation := min(number-1, fastAppend)
 		if number >= last-1 {
-			operation, last = pick(p.rand, fastCommit, fastEnd), number
+			operation, last = streamtest.Pick(p.rand, fastCommit, fastEnd), number
 		}
 		batch = append(batch, &nats.Msg{Subject: "s.a", Reply: fmt.Sprintf("%s%d.%d.$FI", prefix, number, operation),
-			Header: pick(p.rand, nil, nil, nil, nats.Header{headerMsgID: {"1"}}, nats.Header{expectedStream: {"T"}})})
+			Header: streamtest.Pick(p.rand, nil, nil, nil, nats.Header{headerMsgID: {"1"}}, nats.Header{expectedStream: {"T"}})})
 		if p.rand.IntN(6) == 0 {
 			batch = append(batch, &nats.Msg{Subject: "s.a", Reply: fmt.Sprintf("%s%d.%d.$FI", prefix, number, fastPing)})
 		}
@@ -157,8 +158,8 @@ func (p *brokerPair) fastBatch(id string) {
 func TestTransformsLikeStock(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		name := pick(r, "left", "Right", "splitFromLeft", "splitfromright", "sliceFromLeft", "SliceFromRight")
-		to := pick(r, fmt.Sprintf("{{%s(%d, %d)}}", name, 1+r.IntN(2), r.IntN(8)), "{{partition(7)}}", "{{ partition(100,2,1) }}", "{{split(1,-)}}") + ".$2.>"
+		name := streamtest.Pick(r, "left", "Right", "splitFromLeft", "splitfromright", "sliceFromLeft", "SliceFromRight")
+		to := streamtest.Pick(r, fmt.Sprintf("{{%s(%d, %d)}}", name, 1+r.IntN(2), r.IntN(8)), "{{partition(7)}}", "{{ partition(100,2,1) }}", "{{split(1,-)}}") + ".$2.>"
 		ours, err := subject.NewTransform("*.*.>", to)
 		stock, errStock := server.NewSubjectTransform("*.*.>", to)
 		if err != nil || errStock != nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/jetstream/internal/streamtest"
 	"vigil/internal/testenv"
 )
 
@@ -36,8 +37,8 @@ func TestRetentionLikeStock(t *testing.T) {
 
 // playRetention creates a stream, sends random requests, and deletes it.
 func (p *brokerPair) playRetention(stream string) {
-	retention := pick(p.rand, "workqueue", "interest")
-	config := map[string]any{"name": stream, "subjects": []string{"s.>"}, "retention": retention, "storage": pick(p.rand, "file", "file", "memory")}
+	retention := streamtest.Pick(p.rand, "workqueue", "interest")
+	config := map[string]any{"name": stream, "subjects": []string{"s.>"}, "retention": retention, "storage": streamtest.Pick(p.rand, "file", "file", "memory")}
 	// nats-server treats a removed message as acked, and with ack_policy all also those before it.
 	all := retention == "interest" && p.rand.IntN(3) == 0
 	if !all {
@@ -47,12 +48,12 @@ func (p *brokerPair) playRetention(stream string) {
 	}
 	p.api("STREAM.CREATE."+stream, config)
 	for i := 0; i < 60 && p.differs == ""; i++ {
-		name := pick(p.rand, "c", "d", "e")
+		name := streamtest.Pick(p.rand, "c", "d", "e")
 		switch n := p.rand.IntN(100); {
 		case n < 12:
 			p.api("CONSUMER.CREATE."+stream+"."+name, map[string]any{"stream_name": stream, "action": "create", "config": p.worker(name, retention, all)})
 		case n < 45:
-			p.message(pick(p.rand, "s.a", "s.b", "s.c"), nil, []byte(fmt.Sprint(i)))
+			p.message(streamtest.Pick(p.rand, "s.a", "s.b", "s.c"), nil, []byte(fmt.Sprint(i)))
 		case n < 65:
 			p.fetch(stream + "." + name)
 		case n < 92:
@@ -81,7 +82,7 @@ func (p *brokerPair) ackOnce() {
 		return
 	}
 	i := p.rand.IntN(len(p.acks))
-	to, ack := p.acks[i], pick(p.rand, "", "+ACK", "+TERM", "-NAK")
+	to, ack := p.acks[i], streamtest.Pick(p.rand, "", "+ACK", "+TERM", "-NAK")
 	if ack == "-NAK" {
 		if !p.restarted {
 			p.answer(to, ack)

@@ -9,6 +9,7 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/streamtest"
 )
 
 func TestSourcesLikeStock(t *testing.T) {
@@ -19,8 +20,8 @@ func TestSourcesLikeStock(t *testing.T) {
 	// same sends a request to both brokers, and compares a part of the answers.
 	same := func(request string, part func(map[string]any) any) {
 		t.Helper()
-		ours, _ := json.Marshal(part(ask(t, p.sides[0].conn, request)))
-		if stock, _ := json.Marshal(part(ask(t, p.sides[1].conn, request))); string(ours) != string(stock) {
+		ours, _ := json.Marshal(part(streamtest.Ask(t, p.sides[0].conn, request)))
+		if stock, _ := json.Marshal(part(streamtest.Ask(t, p.sides[1].conn, request))); string(ours) != string(stock) {
 			t.Errorf("%s:\nVigil       %s\nnats-server %s", request, ours, stock)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/streamtest"
 )
 
 // A stream stores no message with a subject that would break the protocol line of its delivery.
@@ -15,11 +16,11 @@ func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r, warnings := newTransferEngine(t), 0
 			r.engine.warn = func(string, ...any) { warnings++ }
-			entries := entriesOf(t, `{"messages":1,"first_seq":1,"last_seq":1}`, func(w *archive.Writer) {
+			entries := streamtest.EntriesOf(t, `{"messages":1,"first_seq":1,"last_seq":1}`, func(w *archive.Writer) {
 				w.Message(&archive.Message{Seq: 1, Time: r.engine.clock.Wall(), Subject: []byte("b"), Payload: []byte("text"),
 					Header: []byte("NATS/1.0\r\nNats-Schedule: @every 1s\r\n" + header + "\r\n")})
 			})
-			r.expectParts("restore", r.restore(`,"allow_msg_schedules":true`, compress(entries), 1000), `"messages":1`)
+			r.expectParts("restore", r.restore(`,"allow_msg_schedules":true`, streamtest.Compress(entries), 1000), `"messages":1`)
 			r.advance(time.Second)
 			r.expectParts("after the schedule", r.answerTo("STREAM.INFO.B", ""), `"last_seq":1,`)
 			r.api("CONSUMER.CREATE.B.c", `{"stream_name":"B","config":{"durable_name":"c","ack_policy":"explicit"}}`)

@@ -1,4 +1,5 @@
-package jetstream
+// Package streamtest has the helpers that the tests of the service and of the engine share. Only tests import it.
+package streamtest
 
 import (
 	"archive/tar"
@@ -18,8 +19,8 @@ import (
 	"vigil/internal/testenv/natsclient"
 )
 
-// entriesOf returns an archive that is not compressed.
-func entriesOf(t testing.TB, state string, write func(*archive.Writer)) []byte {
+// EntriesOf returns an archive that is not compressed.
+func EntriesOf(t testing.TB, state string, write func(*archive.Writer)) []byte {
 	w := archive.NewWriter([]byte(state), 1)
 	write(w)
 	w.End()
@@ -30,9 +31,9 @@ func entriesOf(t testing.TB, state string, write func(*archive.Writer)) []byte {
 	return content
 }
 
-// sampleEntries returns an archive with the messages 2 and 5 and a consumer, not compressed.
-func sampleEntries(t testing.TB) []byte {
-	return entriesOf(t, `{"messages":2,"bytes":100,"first_seq":2,"last_seq":7,"consumer_count":1}`, func(w *archive.Writer) {
+// SampleEntries returns an archive with the messages 2 and 5 and a consumer, not compressed.
+func SampleEntries(t testing.TB) []byte {
+	return EntriesOf(t, `{"messages":2,"bytes":100,"first_seq":2,"last_seq":7,"consumer_count":1}`, func(w *archive.Writer) {
 		w.Message(&archive.Message{Subject: []byte("consumers/c"), Payload: []byte(`{"config":{"durable_name":"c","ack_policy":"explicit"},"state":{` +
 			`"delivered":{"consumer_seq":2,"stream_seq":2},"pending":{"2":{"Sequence":1,"Timestamp":0}},"redelivered":{"2":1}}}`)})
 		w.Message(&archive.Message{Seq: 2, Time: 1, Subject: []byte("b.a"), Header: []byte("NATS/1.0\r\nA: b\r\n\r\n")})
@@ -40,24 +41,26 @@ func sampleEntries(t testing.TB) []byte {
 	})
 }
 
-// tarFile is a file in a backup of an older nats-server.
-type tarFile struct {
-	name    string
-	content []byte
+// TarFile is a file in a backup of an older nats-server.
+type TarFile struct {
+	Name    string
+	Content []byte
 }
 
-func tarOf(files []tarFile) []byte {
+// TarOf returns a tar archive that is not compressed.
+func TarOf(files []TarFile) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, f := range files {
-		_ = w.WriteHeader(&tar.Header{Name: f.name, Size: int64(len(f.content))}) // into memory
-		_, _ = w.Write(f.content)
+		_ = w.WriteHeader(&tar.Header{Name: f.Name, Size: int64(len(f.Content))}) // into memory
+		_, _ = w.Write(f.Content)
 	}
 	_ = w.Close()
 	return b.Bytes()
 }
 
-func compress(content []byte) []byte {
+// Compress compresses an archive with S2, as in a backup.
+func Compress(content []byte) []byte {
 	var b bytes.Buffer
 	w := s2.NewWriter(&b, s2.WriterConcurrency(1), s2.WriterBlockSize(4<<10))
 	_, _ = w.Write(content) // into memory
@@ -65,8 +68,8 @@ func compress(content []byte) []byte {
 	return b.Bytes()
 }
 
-// connect connects a client and closes it at the end of the test.
-func connect(t testing.TB, url string) *nats.Conn {
+// Connect connects a client and closes it at the end of the test.
+func Connect(t testing.TB, url string) *nats.Conn {
 	t.Helper()
 	nc, err := natsclient.Connect(url)
 	if err != nil {
@@ -76,19 +79,21 @@ func connect(t testing.TB, url string) *nats.Conn {
 	return nc
 }
 
-func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
+// Pick returns a random element of list.
+func Pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
-// longToken and repeatedWildcard make a subject of 3 MB.
+// LongToken and RepeatedWildcard make a subject of 3 MB.
 var (
-	longToken        = strings.Repeat("x", 3000)
-	repeatedWildcard = "out" + strings.Repeat(".$1", 1000)
+	LongToken        = strings.Repeat("x", 3000)
+	RepeatedWildcard = "out" + strings.Repeat(".$1", 1000)
 )
 
-var writeFormat = flag.Bool("write-format", false, "write the missing samples in testdata")
+// WriteFormat makes the tests of the stored format write their missing samples.
+var WriteFormat = flag.Bool("write-format", false, "write the missing samples in testdata")
 
-// ask sends a request and returns the answer. The request is "subject", "subject id:<message ID>"
+// Ask sends a request and returns the answer. The request is "subject", "subject id:<message ID>"
 // or "subject <payload>".
-func ask(t *testing.T, nc *nats.Conn, request string) map[string]any {
+func Ask(t *testing.T, nc *nats.Conn, request string) map[string]any {
 	t.Helper()
 	m := nats.NewMsg(request)
 	for i := range request {
