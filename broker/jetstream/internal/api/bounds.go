@@ -24,3 +24,12 @@ func LowestLimit[T int | time.Duration](limits ...T) (low T) {
 
 // Exceeds reports whether a value is above a limit. A limit of 0 or below is no limit.
 func Exceeds[T int | int64 | time.Duration](value, limit T) bool { return limit > 0 && value > limit }
+
+// LimitOr returns a configured limit in bytes. If it is 0, which means that it is not set, LimitOr
+// returns fallback. A negative limit becomes 0: such streams may use no space.
+func LimitOr(configured, fallback int64) int64 {
+	if configured == 0 {
+		return fallback
+	}
+	return max(configured, 0)
+}

@@ -18,6 +18,10 @@ import (
 // Prefix begins the subjects of requests.
 const Prefix = "$JS.API."
 
+// PurgeVerb and the name of an account follow Prefix in a request that deletes all streams of that account. Only users of
+// the system account may send it. That account has no engine, so the service answers.
+const PurgeVerb = "ACCOUNT.PURGE."
+
 // Request is a request to the JetStream API.
 type Request struct {
 	Subject string   // without Prefix; "" for a chunk of a restore

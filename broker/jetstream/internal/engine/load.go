@@ -14,7 +14,7 @@ import (
 func (e *Engine) timeSinceLastMessage(from *store.Store) int64 {
 	var lastStored int64
 	for name, st := range from.Streams() {
-		if account, _ := SplitStoredName(name); account == e.accountName {
+		if account, _ := api.SplitStoredName(name); account == e.accountName {
 			lastStored = max(lastStored, st.State().LastTime)
 		}
 	}
@@ -28,7 +28,7 @@ func (e *Engine) restore(from *store.Store) {
 	}
 	e.downtime = e.timeSinceLastMessage(from)
 	for name, st := range from.Streams() {
-		if account, _ := SplitStoredName(name); account != e.accountName {
+		if account, _ := api.SplitStoredName(name); account != e.accountName {
 			continue
 		}
 		saved, ok := e.decodeStream(st)

@@ -45,7 +45,7 @@ func (s *Shared) RunTimers(now time.Time) (next int64) {
 
 // StopStream stops a stream that has become unreadable, if an engine serves it.
 func (s *Shared) StopStream(st *store.Stream) {
-	_, name := SplitStoredName(st.Name())
+	_, name := api.SplitStoredName(st.Name())
 	for _, e := range s.engines {
 		if served := e.streams[name]; served != nil && served.stored == st {
 			e.stopStream(served)
@@ -70,7 +70,7 @@ func (s *Shared) Purge(account string, now time.Time) {
 	}
 	if disk := s.Disk; disk != nil {
 		for name, stored := range disk.Streams() {
-			if owner, _ := SplitStoredName(name); owner == account {
+			if owner, _ := api.SplitStoredName(name); owner == account {
 				disk.Remove(stored)
 			}
 		}

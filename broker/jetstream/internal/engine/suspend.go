@@ -18,7 +18,7 @@ import (
 // Suspend stops all streams on disk until resume is called. out is the output that was not sent.
 // Publishers get cause without its path.
 func (e *Engine) Suspend(out []byte, cause error) {
-	e.suspended = suspension{streams: make(map[string]*stream), err: errStoreFailed(cause)}
+	e.suspended = suspension{streams: make(map[string]*stream), err: api.StoreFailed(cause)}
 	e.out.Data, e.out.Long = nil, nil
 	e.subs.streamsChanged()
 	for name, s := range e.streams {

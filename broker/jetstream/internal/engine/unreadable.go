@@ -31,7 +31,7 @@ func (e *Engine) addUnreadable(s *stream) {
 // decodeStream returns the configuration of a stored stream. If the stream cannot be served, decodeStream reserves its
 // name and its subjects, and returns false.
 func (e *Engine) decodeStream(st *store.Stream) (saved storedStream, ok bool) {
-	_, name := SplitStoredName(st.Name())
+	_, name := api.SplitStoredName(st.Name())
 	if e.unreadable[name] != nil { // it was stopped before the store was opened again
 		return saved, false
 	}

@@ -310,5 +310,5 @@ const measureWork = 2
 
 // usageLimit returns the space that the account's streams may use.
 func (a *Account) usageLimit() Space {
-	return Space{Disk: LimitOr(a.MaxDisk, math.MaxInt64), Memory: LimitOr(a.MaxMemory, math.MaxInt64)}
+	return Space{Disk: api.LimitOr(a.MaxDisk, math.MaxInt64), Memory: api.LimitOr(a.MaxMemory, math.MaxInt64)}
 }

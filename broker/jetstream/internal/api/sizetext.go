@@ -1,10 +1,10 @@
-package engine
+package api
 
 //vigil:pure
 
 import "strconv"
 
-// SizeText formats a number of bytes for people, such as "9.8MB".
+// SizeText formats a number of bytes for errors and warnings, such as "9.8MB".
 func SizeText(n int64) string {
 	units := [...]string{"", "KB", "MB", "GB", "TB"}
 	unit, size := 0, float64(n)
