@@ -1,7 +1,5 @@
 package engine
 
-//vigil:pure
-
 import "vigil/broker"
 
 // Account is the account that an engine serves.

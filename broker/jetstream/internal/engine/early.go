@@ -1,14 +1,13 @@
 package engine
 
-//vigil:pure
-
 import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/output"
 )
 
-// earlyOutput finds the output of an engine that need not wait for the next job. design.go has the rule and its reasons.
+// earlyOutput finds the output of an engine that need not wait for the next job.
+// broker/jetstream/design.go has the rule and its reasons.
 //
 // The engine appends all output to out.Data. For some of it, the engine first calls mark, and then a method such as
 // afterPublish. That may move it to out.Early or out.Soon, but changes no byte. All other output is unclassified:

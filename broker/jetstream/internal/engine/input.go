@@ -1,7 +1,5 @@
 package engine
 
-//vigil:pure
-
 import (
 	"bytes"
 	"strings"
@@ -19,7 +17,7 @@ func (e *Engine) Handle(op *wire.Op) {
 		return
 	case wire.Msg, wire.HMsg:
 	default:
-		if e.scheduler.IsStopped() && op.Kind == wire.Pong { // the answer to the PING of stop
+		if e.scheduler.IsStopped() && op.Kind == wire.Pong { // the answer to the PING of Stop
 			e.scheduler.FinishOperations()
 			e.flushed = true
 		}

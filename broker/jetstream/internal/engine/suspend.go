@@ -15,7 +15,7 @@ import (
 // same connections and consumers. Some output has waited for the failed commit. It is not sent:
 // publishers get an error instead of an ack, and consumers deliver the messages again.
 
-// Suspend stops all streams on disk until resume is called. out is the output that was not sent.
+// Suspend stops all streams on disk until Resume is called. out is the output that was not sent.
 // Publishers get cause without its path.
 func (e *Engine) Suspend(out []byte, cause error) {
 	e.suspended = suspension{streams: make(map[string]*stream), err: api.StoreFailed(cause)}
@@ -45,7 +45,7 @@ func (e *Engine) Suspend(out []byte, cause error) {
 			c.EndRequests("408 Request Timeout") // the client sends another request
 		}
 	}
-	// old operations must not run before those that resume adds
+	// old operations must not run before those that Resume adds
 	e.scheduler.FinishOperationsIf(func(name string) bool { return e.streams[name] == nil })
 }
 

@@ -1,7 +1,5 @@
 package engine
 
-//vigil:pure
-
 import (
 	"math"
 	"time"
@@ -16,11 +14,11 @@ import (
 
 // Space is the space that streams use or may use, in bytes.
 type Space struct {
-	// Disk and memory are for the messages of streams with that storage, also those that wait in atomic batches.
+	// Disk and Memory are for the messages of streams with that storage, also those that wait in atomic batches.
 	Disk, Memory int64
 	// Index is the memory for other data of all streams: their subjects, message IDs, TTLs and batches.
 	Index int64
-	// ids is the part of index for message IDs.
+	// ids is the part of Index for message IDs.
 	ids int64
 }
 
