@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"vigil/internal/lab/cluster"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/commands"
@@ -16,6 +17,7 @@ import (
 const sideBySide = 9 // the tests mostly wait for the page's next refresh
 
 func TestMain(m *testing.M) {
+	cluster.Play()
 	os.Exit(fault.RunIsolated(func() int {
 		testenv.SideBySide(sideBySide)
 		defer commands.Remove()
@@ -33,6 +35,7 @@ func TestInBrowser(t *testing.T) {
 		kinds []serverKind
 		run   func(*system)
 	}{
+		{"server of a cluster cut off", []serverKind{natsServer}, testServerCutOff},
 		{"host cut off", both, testHostCutOff},
 		{"pause", []serverKind{vigilBroker}, testPause},
 		{"suspended browser", []serverKind{vigilBroker}, testSuspendedBrowser},
@@ -50,6 +53,8 @@ func TestInBrowser(t *testing.T) {
 		{"subject as system user", both, func(s *system) { testSubjects(s, "admin") }},
 		{"subject as ordinary user", both, func(s *system) { testSubjects(s, "ann") }},
 		{"search for a name", []serverKind{vigilBroker}, testSearchForName},
+		{"each search gets an answer", both, testEachSearch},
+		{"search in an outage", both, testSearchInOutage},
 
 		{"stale subscriber", both, testStaleSubscriber},
 		{"slow subscriber", both, testSlowSubscriber},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -122,6 +123,13 @@ func (p *tab) press(keys string) {
 func (p *tab) search(text string) {
 	p.t.Helper()
 	p.do(chromedp.KeyEvent("a", chromedp.KeyModifiers(kb.ModifierCtrl)), chromedp.KeyEvent(text))
+}
+
+// paste is like search, but inserts the whole text at once.
+func (p *tab) paste(text string) {
+	p.t.Helper()
+	p.search("")
+	call(p, input.InsertText, input.InsertTextParams{Text: text})
 }
 
 // tabTo presses the Tab key until an element has the focus. The focus must be visible all the way.

@@ -141,7 +141,7 @@ func isRandomToken(token string) bool {
 // the server has closed it, because it may have read a stream.
 func (lost *disconnect) neededSubs() []Subscription {
 	c := lost.client
-	subs := slices.DeleteFunc(slices.Clone(c.Subs), func(sub Subscription) bool { return isInbox(sub.Subject) })
+	subs := slices.DeleteFunc(slices.Clone(c.Subs), func(sub Subscription) bool { return isInbox(sub.Subject) || c.wasOnlyWatching(sub) })
 	if len(subs) == 0 && max(c.NumSubs, len(c.Subs)) > 0 && lost.reason.level == Critical {
 		return []Subscription{{Subject: anySubject}}
 	}

@@ -130,7 +130,7 @@ func sameLetters(a, b string) bool {
 	return count == [256]int{}
 }
 
-// maxSimilar limits the number of similar subscriptions in a report.
+// maxSimilar limits the number of similar subscriptions, and of similar streams, in a report.
 const maxSimilar = 20
 
 // checkSimilar reports subscriptions that nearly match the subject, for example because of a typo. If
@@ -177,6 +177,35 @@ func (d *diagnosis) checkSimilar() {
 		}
 		s.f.Text = fmt.Sprintf("%s is subscribed to %s, not %s: %s", name, printable(pattern), printable(d.subject), s.f.Text)
 		d.add(s.f)
+	}
+	d.checkSimilarStreams()
+}
+
+// checkSimilarStreams reports the streams with a subject that nearly matches, unless a stream stores the messages.
+func (d *diagnosis) checkSimilarStreams() {
+	_, streams := d.current.replicas()
+	if len(findHolders(streams, d.targets)) > 0 {
+		return
+	}
+	var similar []Finding
+	for _, s := range streams {
+		if d.account != "" && s.Account != d.account {
+			continue
+		}
+		for _, pattern := range s.Config.Subjects {
+			if subjects.Overlap(pattern, d.subject) || isInternal(pattern) { // with an overlap, a mapping is the cause
+				continue
+			}
+			if why := explainMiss(pattern, d.subject); why != "" {
+				why = strings.Replace(why, "the subscription", "the stream's subject", 1)
+				similar = append(similar, Finding{Kind: kindNear, Remedy: "if it should store these messages, correct its subjects or the subject of the publishers",
+					Text: fmt.Sprintf("stream %s stores %s, not %s: %s", printable(s.name()), printable(pattern), printable(d.subject), why)})
+				break
+			}
+		}
+	}
+	for _, f := range similar[:min(len(similar), maxSimilar)] {
+		d.add(f)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"vigil/internal/doctor"
 )
 
-// AddAccounts is a function that adds the imports and mappings to a snapshot. Only a search for a subject needs them.
+// AddAccounts is a function that adds the imports and mappings to a snapshot. Only a search needs them.
 type AddAccounts func(ctx context.Context, s *doctor.Snapshot)
 
 // Both limits together are below the 4 s after which the page reports an outage.
@@ -23,14 +23,16 @@ type answerer struct {
 	slot        chan struct{} // a lock, which is also held during the pause
 }
 
-// answer returns nil if it is not the subject's turn within maxAnswerWait.
+// answer diagnoses subject. The answer has IsBusy if it is not the subject's turn within maxAnswerWait.
 func (a *answerer) answer(ctx context.Context, subject string, v *view) *doctor.Answer {
+	turn, cancel := context.WithTimeout(ctx, maxAnswerWait)
+	defer cancel()
 	select {
 	case a.slot <- struct{}{}:
-	case <-time.After(maxAnswerWait):
-		return nil
-	case <-ctx.Done():
-		return nil
+	case <-turn.Done():
+		busy := doctor.UncheckedAnswer(v.snapshot.At, subject, "not checked yet: the page pauses after each search", "the page tries again by itself; a script must repeat its request")
+		busy.IsBusy = true
+		return busy
 	}
 	begun := time.Now()
 	defer func() { time.AfterFunc(min(costFactor*time.Since(begun), maxReuse), func() { <-a.slot }) }()
