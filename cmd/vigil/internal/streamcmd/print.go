@@ -45,7 +45,7 @@ func (p printer) streams(streams []streamInfo) error {
 }
 
 // consumers prints the consumers below their stream.
-func (p printer) consumers(stream string, consumers []jsapi.Consumer) error {
+func (p printer) consumers(stream streamInfo, consumers []jsapi.Consumer) error {
 	if len(consumers) == 0 {
 		return nil
 	}
@@ -54,7 +54,11 @@ func (p printer) consumers(stream string, consumers []jsapi.Consumer) error {
 	for _, c := range consumers {
 		r := consumerRecordOf(stream, c)
 		records = append(records, r)
-		rows = append(rows, []string{r.Name, fmt.Sprint(r.Behind), fmt.Sprint(r.Unread), fmt.Sprint(r.Unacked), strings.Join(r.Subjects, " ")})
+		behind := fmt.Sprint(r.Behind)
+		if r.Ahead > 0 {
+			behind = fmt.Sprint("ahead by ", r.Ahead)
+		}
+		rows = append(rows, []string{r.Name, behind, fmt.Sprint(r.Unread), fmt.Sprint(r.Unacked), strings.Join(r.Subjects, " ")})
 	}
 	if p.asJSON {
 		return printJSON(p.out, records...)

@@ -64,21 +64,28 @@ type consumerRecord struct {
 	Behind   uint64   `json:"behind"` // Unread + Unacked
 	Unread   uint64   `json:"unread"`
 	Unacked  int      `json:"unacked"`
+	Ahead    uint64   `json:"ahead"` // future messages of the stream that the consumer will skip
 }
 
-func consumerRecordOf(stream string, c jsapi.Consumer) consumerRecord {
+// aheadOf returns the number of sequences by which the position of c is after the end of s.
+func aheadOf(s streamInfo, c jsapi.Consumer) uint64 {
+	return max(c.Delivered.Stream, s.State.LastSeq) - s.State.LastSeq
+}
+
+func consumerRecordOf(stream streamInfo, c jsapi.Consumer) consumerRecord {
 	subjects := c.Config.Filters
 	if len(subjects) == 0 {
 		subjects = []string{cmp.Or(c.Config.Filter, ">")}
 	}
 	return consumerRecord{
 		Type:     "consumer",
-		Stream:   stream,
+		Stream:   stream.Config.Name,
 		Name:     c.Name,
 		Subjects: subjects,
 		Behind:   c.NumPending + uint64(c.Unacked),
 		Unread:   c.NumPending,
 		Unacked:  c.Unacked,
+		Ahead:    aheadOf(stream, c),
 	}
 }
 

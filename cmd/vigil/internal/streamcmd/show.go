@@ -3,6 +3,7 @@ package streamcmd
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -44,7 +45,10 @@ func infoCommand() *cobra.Command {
 		Short: "Show a stream's limits, and how far each consumer is behind",
 		Long: `Show a stream's limits, its messages and its consumers. A consumer is the position of
 a subscriber in the stream. It is behind by the stored messages that it has not
-delivered yet (unread), and by the delivered ones that wait for an ack (unacked).`,
+delivered yet (unread), and by the delivered ones that wait for an ack (unacked).
+
+A consumer that is "ahead by N" skips the stream's next N messages. That happens if
+the stream was created again, and its reader has continued at the old position.`,
 		Args:    cobra.ExactArgs(1),
 		PreRunE: checkName,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -67,6 +71,12 @@ func showOne(ctx context.Context, s server, out printer, name string) error {
 	if err != nil {
 		return explainNoStream(err, name)
 	}
-	err = out.consumers(name, all.Consumers)
+	// A busy stream has grown since the first request. Only a later answer shows that a consumer is ahead.
+	if slices.ContainsFunc(all.Consumers, func(c jsapi.Consumer) bool { return aheadOf(info, c) > 0 }) {
+		if info, err = s.info(ctx, name); err != nil {
+			return err
+		}
+	}
+	err = out.consumers(info, all.Consumers)
 	return cmp.Or(err, all.checkComplete())
 }

@@ -139,3 +139,16 @@ func TestSignsOfAnElection(t *testing.T) {
 		}
 	}
 }
+
+func TestConsumerAheadOfItsStream(t *testing.T) {
+	stream := named("S")[0]
+	stream.State.LastSeq = 3
+	consumers := []jsapi.Consumer{{Name: "a", Delivered: jsapi.Position{Stream: 10}}, {Name: "b", Delivered: jsapi.Position{Stream: 2}, NumPending: 1}}
+	for asJSON, want := range map[bool]string{false: "a ahead by 7 0 0 > b 1 1 0 >", true: `"ahead":7}`} {
+		var out strings.Builder
+		err := printer{&out, asJSON}.consumers(stream, consumers)
+		if text := strings.Join(strings.Fields(out.String()), " "); err != nil || !strings.Contains(text, want) {
+			t.Errorf("printed %q, error %v", text, err)
+		}
+	}
+}
