@@ -99,7 +99,7 @@ func (s streamSpace) refusal(name string) *Finding {
 	own := quota{s.bytes, s.MaxBytes}
 	switch {
 	case s.Sealed:
-		return finding(true, "it is sealed", "store the subject in another stream")
+		return finding(true, "it is sealed", "remove the subject from this stream, and add it to another one")
 	case keepsOld && s.MaxMessages > 0 && s.messages >= s.MaxMessages:
 		return finding(!mayReplace, "it has reached max_msgs with "+units.Count(s.messages, "message")+", and discard is new", makeRoom)
 	case keepsOld && s.messages > 0 && own.lacks(s.nextSize()):

@@ -182,7 +182,7 @@ func (s *Snapshot) stalledRoute(to *Server, previous *Snapshot) *barrier {
 		received, _ := to.routeTraffic(from.ID)
 		if sent > received && received == receivedBefore {
 			return &barrier{Unknown, from.label(), "their route is open, but has delivered none of the waiting messages for " + formatDuration(to.Now.Sub(before.Now)),
-				checkNetwork + "; --watch shows whether the route is only slow"}
+				checkNetwork + "; vigil doctor SUBJECT --watch shows whether the route is only slow"}
 		}
 	}
 	return nil

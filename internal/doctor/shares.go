@@ -22,7 +22,7 @@ type share struct {
 }
 
 // traceFromPublisher is the remedy if a trace would answer the question.
-const traceFromPublisher = "leave out --monitor, and connect to the publisher's server as its user: the doctor then traces a message"
+const traceFromPublisher = "run vigil doctor SUBJECT without --monitor, with the publisher's server and login: it then traces a message"
 
 // checkShares reports the shares without a receiver. If none has one, checkAbsence reports that.
 func (d *diagnosis) checkShares() {
@@ -40,7 +40,7 @@ func (d *diagnosis) checkShares() {
 		case isRead:
 			continue
 		case sh.isVague:
-			f.Level, f.Text, f.Remedy = Unknown, open+sh.doubt, "check that rule; with --watch, MESSAGES shows whether the subscribers get messages"
+			f.Level, f.Text, f.Remedy = Unknown, open+sh.doubt, "check that rule; with vigil doctor SUBJECT --watch, MESSAGES shows whether the subscribers get messages"
 		case sh.doubt != "":
 			f.Level, f.Text, f.Remedy = Unknown, open+sh.doubt, traceFromPublisher
 		case len(gaps) > 0:

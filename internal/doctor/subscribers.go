@@ -62,7 +62,7 @@ func (d *diagnosis) checkSubscribers() {
 		d.add(Finding{Kind: kindAccount,
 			Text: fmt.Sprintf("the subscribers are in %d accounts: %s; each receives only messages that its own account publishes or imports",
 				len(names), printable(strings.Join(names, ", "))),
-			Remedy: "pass the account in which the messages are published: --account NAME"})
+			Remedy: passAccount})
 	}
 }
 
@@ -184,7 +184,10 @@ func stateFinding(name, state, why string, isInGroup, isCovered bool) Finding {
 			f.Remedy = "its program hangs, perhaps in a message handler: check the program"
 		}
 	case slow:
-		f.Level, f.Remedy = Warning, "it receives messages late, and the server disconnects it if too much is queued: make it faster, or add members to its queue group"
+		f.Level, f.Remedy = Warning, "it receives messages late, and the server disconnects it if too much is queued: make it faster"
+		if isInGroup {
+			f.Remedy += ", or add members to its queue group"
+		}
 	default:
 		return Finding{}
 	}
