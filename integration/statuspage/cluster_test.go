@@ -33,7 +33,7 @@ func testServerCutOff(s *system) {
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Replicas: cluster.Size, Storage: jetstream.MemoryStorage})
 		return err == nil
 	})
-	s.startDoctor("--server", servers[0].URL(), "--user", "ann", "--password", "ann")
+	s.startDoctorWithDefaults("--server", servers[0].URL(), "--user", "ann", "--password", "ann")
 	p := s.open()
 	awaitGreen := func() {
 		p.awaitText("#members", "n1", "n2", "n3")

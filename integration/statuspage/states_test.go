@@ -132,7 +132,7 @@ func testHealthySystem(s *system) {
 	headlines := p.record("h1")
 	for handled := 1; handled <= 3; handled++ {
 		name := fmt.Sprint("visitor-", handled)
-		visitor := s.connect(name, "prices")
+		visitor := s.connectVisitor(name, "prices")
 		order := testenv.MustGet[jetstream.Msg](s.t)(reader.Next(jetstream.FetchMaxWait(testenv.Patience)))
 		testenv.Must(s.t, order.Ack())
 		p.awaitText("#streamRows", fmt.Sprintf(`billing\D*%d\b`, 40-handled))

@@ -8,11 +8,13 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,7 +144,16 @@ func (s *system) startNATSServer(with settings) {
 	s.url, s.stop = n.ClientURL(), func() { natsserver.Stop(n) }
 }
 
+// patient are flags with which the doctor does not take a busy machine for a silent server.
+var patient = []string{"--timeout", testenv.Patience.String(), "--within", testenv.Patience.String()}
+
+// startDoctor starts vigil doctor --serve, for servers that always answer or refuse.
 func (s *system) startDoctor(flags ...string) {
+	s.t.Helper()
+	s.startDoctorWithDefaults(slices.Concat(patient, flags)...)
+}
+
+func (s *system) startDoctorWithDefaults(flags ...string) {
 	s.t.Helper()
 	doctor := exec.CommandContext(s.t.Context(), commands.Path(s.t, "vigil"), append([]string{"doctor", "--serve", "127.0.0.1:0"}, flags...)...)
 	out, err := doctor.StdoutPipe()
@@ -184,6 +195,33 @@ func (s *system) connect(name string, subjects ...string) *nats.Conn {
 	testenv.Must(s.t, nc.FlushTimeout(testenv.Patience))
 	return nc
 }
+
+// connectVisitor connects a subscriber whose Close always sends a FIN. An ordinary Close sends a reset if a PING is
+// still unread, and the page then reports a broken connection. nats-server's first PING comes after 2 s, like a refresh.
+func (s *system) connectVisitor(name, subject string) *nats.Conn {
+	s.t.Helper()
+	nc := testenv.MustGet[*nats.Conn](s.t)(natsclient.Connect(s.url, nats.Name(name), nats.SetCustomDialer(halfClosingDialer{s.t})))
+	s.t.Cleanup(nc.Close)
+	testenv.MustGet[*nats.Subscription](s.t)(nc.SubscribeSync(subject))
+	testenv.Must(s.t, nc.FlushTimeout(testenv.Patience))
+	return nc
+}
+
+// halfClosingDialer makes connections whose sockets stay open for reading until the end of the test.
+type halfClosingDialer struct{ t *testing.T }
+
+func (d halfClosingDialer) Dial(network, address string) (net.Conn, error) {
+	conn, err := net.Dial(network, address)
+	if err != nil {
+		return nil, err
+	}
+	d.t.Cleanup(func() { _ = conn.Close() })
+	return halfClosingConn{conn.(*net.TCPConn)}, nil
+}
+
+type halfClosingConn struct{ *net.TCPConn }
+
+func (c halfClosingConn) Close() error { return c.CloseWrite() }
 
 // connectFrozen connects a subscriber that then reads nothing, and so answers no PING.
 func (s *system) connectFrozen(name, subject string) {

@@ -95,7 +95,9 @@ func run[T any](p *tab, action chromedp.Action[T]) T {
 // call sends a command of the DevTools protocol for which chromedp has no action.
 func call[P, R any](p *tab, command cdp.Command[P, R], parameters P) {
 	p.t.Helper()
-	_, err := chromedp.Call(p.ctx, command, parameters)
+	ctx, cancel := context.WithTimeout(p.ctx, testenv.Patience)
+	defer cancel()
+	_, err := chromedp.Call(ctx, command, parameters)
 	testenv.Must(p.t, err)
 }
 
