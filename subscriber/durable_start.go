@@ -46,7 +46,9 @@ func (r *replay) deleteIfSkipping(
 	r.mu.Lock()
 	wouldSkip := r.cursor.wouldSkip(stream, consumer)
 	r.mu.Unlock()
-	if !isAhead && !wouldSkip && !end.isSkippedBy(consumer) {
+	// Another program may have brought it there, and an interest stream would delete its backlog with it.
+	mayHaveSkipped := end.isSkippedBy(consumer) && stream.Config.Retention != jsapi.Interest
+	if !isAhead && !wouldSkip && !mayHaveSkipped {
 		return consumer, nil
 	}
 	if err := r.source.DeleteDurable(ctx, caller, stream.Config.Name); err != nil {
