@@ -16,6 +16,7 @@ func diagnose(subject, account string, current, previous *Snapshot) *diagnosis {
 	d := examine(subject, account, current, previous)
 	d.checkUnqueriedHubs()
 	d.noteUnseen()
+	d.checkComplete()
 	d.finish()
 	return d
 }

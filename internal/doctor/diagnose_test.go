@@ -35,7 +35,7 @@ func (look recorded) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func snapshotOf(t *testing.T, look string, hosts ...string) *Snapshot {
 	t.Helper()
-	s, err := QueryMonitoring(context.Background(), &http.Client{Transport: recorded(look)}, hosts)
+	s, err := QueryMonitoring(context.Background(), &http.Client{Transport: recorded(look)}, hosts, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestVigil(t *testing.T) {
 // finding.
 func TestStreamWithoutLeader(t *testing.T) {
 	stream := func(leader string) (s Stream) {
-		s.Account, s.Name, s.Cluster, s.Config.Subjects = globalAccount, "ORDERS", &Group{leader}, []string{"orders.>"}
+		s.Account, s.Name, s.Cluster, s.Config.Subjects = globalAccount, "ORDERS", &Group{Leader: leader}, []string{"orders.>"}
 		s.Consumers = []Consumer{{Name: "reports", Pending: 5}}
 		return s
 	}

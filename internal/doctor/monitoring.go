@@ -23,17 +23,21 @@ import (
 const maxAnswer = 512 << 20
 
 // QueryMonitoring takes a snapshot from the monitoring URLs of servers, such as http://host:8222. It
-// returns an error if none of them answers.
-func QueryMonitoring(ctx context.Context, client *http.Client, urls []string) (*Snapshot, error) {
-	snapshot := &Snapshot{At: time.Now()}
+// returns an error if none of them answers. previous is an earlier snapshot, or nil.
+func QueryMonitoring(ctx context.Context, client *http.Client, urls []string, previous *Snapshot) (*Snapshot, error) {
+	snapshot := &Snapshot{At: time.Now(), memory: memory{monitored: make(map[string]string)}}
+	if previous != nil {
+		maps.Copy(snapshot.memory.monitored, previous.memory.monitored)
+	}
+	log := snapshot.log()
 	servers, failures := make([]*Server, len(urls)), make([]error, len(urls))
 	var queries sync.WaitGroup
 	for i, base := range urls {
 		// Ends when the answer has arrived or ctx is done; QueryMonitoring waits for it below.
 		queries.Go(func() {
-			servers[i], failures[i] = queryServer(ctx, func(ctx context.Context, r request, answer any) (string, error) {
+			servers[i], failures[i] = queryServer(ctx, log.watchQuerier(func(ctx context.Context, r request, answer any) (string, error) {
 				return get(ctx, client, base, r.path(), answer)
-			})
+			}))
 		})
 	}
 	queries.Wait()
@@ -41,6 +45,7 @@ func QueryMonitoring(ctx context.Context, client *http.Client, urls []string) (*
 		if server != nil {
 			u, _ := ParseMonitoringURL(urls[i]) // it is valid, because the server has answered
 			server.monitorHost = u.Hostname()
+			snapshot.memory.monitored[urls[i]] = server.label()
 			snapshot.add(*server)
 		}
 	}
@@ -48,15 +53,19 @@ func QueryMonitoring(ctx context.Context, client *http.Client, urls []string) (*
 		return nil, errors.Join(failures...)
 	}
 	unseen := snapshot.unseenPeers()
-	failures = slices.DeleteFunc(failures, func(err error) bool { return err == nil })
-	for _, err := range failures {
-		// A URL does not show the server's name. But its peers have it, until they close their routes.
-		if len(unseen) == len(failures) {
+	failed := len(slices.DeleteFunc(slices.Clone(failures), func(err error) bool { return err == nil }))
+	for i, err := range failures {
+		switch name := snapshot.memory.monitored[urls[i]]; {
+		case err == nil:
+			continue
+		case name != "":
+			err = fmt.Errorf("%w; this is server %s", err, name)
+		case len(unseen) == failed: // its peers have its name, until they close their routes
 			err = fmt.Errorf("%w; this is probably server %s, to which the cluster still has routes", err, strings.Join(unseen, " or "))
 		}
 		snapshot.addUnreachable(err)
 	}
-	if len(unseen) > len(failures) {
+	if len(unseen) > failed {
 		snapshot.addGap(fmt.Sprintf("%s of the cluster: %s", units.Count(len(unseen), "other server"), strings.Join(unseen, ", ")), seeAllServers)
 	}
 	snapshot.addUnseenClusters()
@@ -130,7 +139,7 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 	}
 	defer response.Body.Close()
 	if response.StatusCode == http.StatusNotFound {
-		return "", fmt.Errorf("monitoring %s: %s: %w", redactedURL, response.Status, errUnsupported)
+		return response.Header.Get("Server"), fmt.Errorf("monitoring %s: %s: %w", redactedURL, response.Status, errUnsupported)
 	}
 	if response.StatusCode != http.StatusOK {
 		reason, _ := io.ReadAll(io.LimitReader(response.Body, 1024))

@@ -47,7 +47,7 @@ func TestRefusedSubscriber(t *testing.T) {
 		"telnet":         {},
 		"queue group":    {name: "billing", queue: "q"},
 		"successor":      {name: "billing", otherStart: checkTime},
-		"unseen servers": {name: "billing", hasGap: true},
+		"unseen servers": {name: "billing", hasGap: true, want: Unknown},
 	} {
 		subs := []Subscription{{Subject: "jobs", Queue: tc.queue}}
 		s := SnapshotOf(Server{Now: checkTime, Clients: []Client{

@@ -275,7 +275,7 @@ func FuzzRename(f *testing.F) {
 	})
 }
 
-// With a subscriber, an unanswered request is only a line under "not seen".
+// A subscriber does not make up for an unanswered request.
 func TestUnansweredQuestionsWithSubscriber(t *testing.T) {
 	const answer = `{"server":{"id":"N"},"data":{"server_id":"N","leafnodes":1,"gateway":{"name":"A"},"accounts":["$G"],"account_detail":{}}}`
 	const clients = `{"server":{"id":"N"},"data":{"server_id":"N","connections":[{"cid":1,"subscriptions_list_detail":[{"subject":"orders"}]}]}}`
@@ -294,8 +294,8 @@ func TestUnansweredQuestionsWithSubscriber(t *testing.T) {
 			}, Home{})
 			s.QueryAccounts(t.Context(), "")
 			r := Diagnose("orders", "", s, nil)
-			hasGap := len(s.Gaps) > 0 && strings.Contains(r.Text(), "not seen: "+s.Gaps[0].What)
-			if r.Status != Note || len(r.Subscribers) != 1 || hasGap != (failing != "nothing") {
+			hasGap := len(s.Gaps) > 0 && strings.Contains(r.Text(), couldNotSee+s.Gaps[0].What)
+			if (r.Status == Unknown) != hasGap || len(r.Subscribers) != 1 || hasGap != (failing != "nothing") {
 				t.Errorf("%s fails with %v:\n%s", failing, err, r.Text())
 			}
 		}

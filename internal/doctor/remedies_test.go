@@ -56,7 +56,7 @@ func TestOnlyAQueueGroupGetsMoreMembers(t *testing.T) {
 // The page shows the same texts as the command, but --serve refuses these flags.
 func TestFlagsOfTheCommandAreMarked(t *testing.T) {
 	withFlag := regexp.MustCompile(`"[^"\n]*--(probe|account|watch)[^"\n]*"`)
-	skipped := []string{"probe.go", "query.go", "targets.go"} // the page makes no probe
+	skipped := []string{"probe.go"} // the page makes no probe
 	files, _ := filepath.Glob("*.go")
 	for _, file := range files {
 		if strings.HasSuffix(file, "_test.go") || slices.Contains(skipped, file) {

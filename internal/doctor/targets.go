@@ -186,7 +186,7 @@ func (d *diagnosis) addOnce(f Finding) {
 func (d *diagnosis) rename(account, subject, from, to string) string {
 	renamed, exact := rename(subject, from, to)
 	if !exact {
-		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: "run this command with the new subject and its --account, or use --probe"})
+		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: "run vigil doctor SUBJECT with the new subject and its --account; or " + useProbe})
 		anyOrder, _ := rename(from, from, to)
 		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})
 	}

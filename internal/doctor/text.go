@@ -4,6 +4,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -53,10 +54,13 @@ func (r *Report) Text() string {
 		b.WriteByte('\n')
 		r.table(&b)
 	}
-	if len(r.Unseen) > 0 {
+	others := slices.DeleteFunc(slices.Clone(r.Unseen), func(unseen string) bool {
+		return slices.ContainsFunc(r.Findings[:min(len(r.Findings), maxFindings)], func(f Finding) bool { return f.Text+"; "+f.Remedy == couldNotSee+unseen })
+	})
+	if len(others) > 0 {
 		b.WriteByte('\n')
 	}
-	for _, unseen := range r.Unseen {
+	for _, unseen := range others {
 		fmt.Fprintf(&b, "not seen: %s\n", unseen)
 	}
 	return b.String()

@@ -58,8 +58,8 @@ Which clients the command sees depends on how you run it:
                                    URLs; the command connects as a client only if you
                                    also name a server or a user
 
-The last lines of the report list what the command could not see. If it has found a
-receiver and no fault, the result is still OK. Without a receiver, it is UNKNOWN.
+The result is OK only if each request got a complete answer, and no server is missing.
+The last lines of the report list what the command could not ask for with your login.
 
 An ordinary user cannot read the permissions of routes. So the command logs in at each
 server, and traces a message. The last lines also list the servers without a trace.

@@ -3,6 +3,7 @@ package doctorcmd
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"vigil/internal/cli"
@@ -24,6 +25,10 @@ type peer struct {
 	failure  *doctor.TraceFailure // of the latest attempt; nil after a success
 	failedAt time.Time
 	mayRetry bool // a report that needs the trace does not wait for peerRetry
+
+	serverName string // from the latest login
+	hangs      bool   // it accepts connections, and sends nothing
+	mayHang    bool   // meet must check that
 }
 
 // isDue reports whether p gets an attempt in any case.
@@ -48,7 +53,7 @@ func (p *peer) trace(ctx context.Context, subj string) (traces []doctor.Trace) {
 	if err == nil {
 		return traces
 	}
-	p.failure, p.failedAt = p.explain(err), time.Now()
+	p.fail(ctx, err)
 	p.close()
 	if errors.Is(ctx.Err(), context.Canceled) { // the attempt has not had its full time
 		p.allowRetry()
@@ -66,8 +71,16 @@ func (p *peer) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.serverName, p.hangs, p.mayHang = sub.Status().ServerName, false, false
 	p.tracer, err = newTracer(sub, p.inboxPrefix)
 	return err
+}
+
+// fail records the error of an attempt with ctx. Call it before close.
+func (p *peer) fail(ctx context.Context, err error) {
+	p.failure, p.failedAt = p.explain(err), time.Now()
+	hasTimedOut := ctx.Err() != nil || strings.Contains(err.Error(), noInfo)
+	p.mayHang = p.mayHang || p.tracer == nil && hasTimedOut
 }
 
 // explain returns the failure for an error of open or of a trace. Call it before close.

@@ -56,6 +56,7 @@ func (t *tracing) allowRetries() {
 	t.home.allowRetry()
 	for _, p := range t.others {
 		p.allowRetry()
+		p.mayHang = p.hangs
 	}
 }
 

@@ -9,6 +9,9 @@ import (
 	"vigil/subscriber"
 )
 
+// noInfo is in the error for a server that has accepted the connection and sent nothing. The client has no type for it.
+const noInfo = "connected, but no INFO came"
+
 // explainSilentServers adds the diagnosis to a connect error, for each server that has accepted the connection and sent
 // nothing. The kernel accepts connections for a process that does not run.
 func explainSilentServers(err error) error {
@@ -19,8 +22,7 @@ func explainSilentServers(err error) error {
 	explained := *failed
 	explained.Errs = slices.Clone(failed.Errs)
 	for i, cause := range failed.Errs {
-		// The client has no type for this failure.
-		_, detail, isSilent := strings.Cut(cause.Error(), "connected, but no INFO came")
+		_, detail, isSilent := strings.Cut(cause.Error(), noInfo)
 		if !isSilent {
 			continue
 		}

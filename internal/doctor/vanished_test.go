@@ -1,0 +1,68 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// history makes one snapshot after another, as the page does.
+type history struct {
+	t        *testing.T
+	now      time.Time
+	previous Snapshot
+}
+
+func newHistory(t *testing.T) *history { return &history{t: t, now: time.Unix(1e9, 0)} }
+
+// after wants a headline that ends with this text, for the next snapshot.
+func (h *history) after(d time.Duration, want string, servers ...Server) {
+	h.t.Helper()
+	h.now = h.now.Add(d)
+	s := &Snapshot{At: h.now}
+	for _, server := range servers {
+		server.Now = h.now
+		s.Servers = append(s.Servers, server)
+	}
+	s.Recall(&h.previous)
+	h.previous = *s
+	o := NewSurvey(s, nil).Overview("", 1)
+	if !strings.HasSuffix(o.Summary, want) || (o.Status == Note) != (want == green) {
+		h.t.Errorf("at %v: %v: %s; want %q", h.now, o.Status, o.Summary, want)
+	}
+}
+
+const green = "No clients are connected"
+
+func TestVanishedServer(t *testing.T) {
+	n1, n2 := Server{ID: "A", Name: "n1"}, Server{ID: "B", Name: "n2"}
+	h := newHistory(t)
+	h.after(0, green, n1, n2)
+	h.after(time.Second, "server n2", n1)
+	h.after(time.Second, green, n1, Server{ID: "C", Name: "n2"})
+	h.after(time.Hour, "server n2", n1)
+	h.after(9*time.Minute, "server n2", n1)
+	h.after(2*time.Minute, green, n1)
+}
+
+func TestVanishedServerWithoutAName(t *testing.T) {
+	unnamed := func(id string) Server { return Server{ID: id, Name: id} }
+	h := newHistory(t)
+	h.after(0, green, unnamed("A"), unnamed("B"), unnamed("C"))
+	h.after(time.Second, "server A", unnamed("B"), unnamed("C"))
+	h.after(time.Second, "server B", unnamed("C"), unnamed("D"))
+	h.after(time.Second, green, unnamed("C"), unnamed("D"), unnamed("E"))
+}
+
+func TestVanishedStream(t *testing.T) {
+	h := newHistory(t)
+	with := func(id, name string, age time.Duration) Server {
+		return Server{ID: id, Name: "n1", Streams: []Stream{{Name: name, Created: h.now.Add(-age)}}}
+	}
+	h.after(0, green, with("A", "ORDERS", time.Hour))
+	h.after(time.Second, "stream ORDERS", with("A", "KV_job1", 0))
+	h.after(61*time.Second, green, with("A", "KV_job2", 0))
+	h.after(time.Minute, green, with("A", "KV_job3", 0))
+	h.after(time.Second, "stream KV_job3", with("B", "KV_job4", 0)) // the server has restarted
+	h.after(61*time.Second, green, with("B", "KV_job5", 0))
+}
