@@ -102,7 +102,7 @@ func (u *accountUsage) correct() {
 			all.expiring.add(s)
 		}
 	}
-	if all.used.Index < all.limit.Index || all.measuredAt == u.clock.Now {
+	if !all.refusesID(all.used.ids) || all.measuredAt == u.clock.Now {
 		return
 	}
 	all.measuredAt = u.clock.Now
@@ -120,13 +120,17 @@ func (u *accountUsage) correct() {
 	}
 }
 
+// refusesID reports whether there is no memory for another message ID of a stream whose IDs take this many bytes. Such a
+// stream must leave an eighth of them free, so that an import does not stop the other streams.
+func (all *brokerUsage) refusesID(ids int64) bool { return all.used.Index+ids/8 >= all.limit.Index }
+
 // isFullOfIDs reports whether the index has reached the memory budget, and at least half of it is message IDs.
 func (all *brokerUsage) isFullOfIDs() bool {
-	return all.used.Index >= all.limit.Index && all.used.ids > 0 && all.used.ids >= all.used.Index/2
+	return all.refusesID(all.used.ids) && all.used.ids > 0 && all.used.ids >= all.used.Index/2
 }
 
 // fullOfIDs is the text for isFullOfIDs. A purge would not help, because an ID outlasts its message.
-const fullOfIDs = "message IDs fill the memory budget: streams refuse new subjects and message IDs until older IDs expire. " +
+const fullOfIDs = "message IDs fill the memory budget: the busiest streams refuse messages with an ID until older IDs expire. " +
 	"Restart the broker with a higher --memory_budget, or shorten the duplicate window (duplicate_window) of the busiest streams"
 
 // warnOfLimit logs that a stream refuses messages because of a limit, at most once every 10 s.
@@ -137,7 +141,7 @@ func (s *stream) warnOfLimit(err *api.Error) {
 	}
 	all.lastWarned = u.clock.Now
 	text := "a limit for streams is reached: new messages are refused. Raise the limit, or purge or delete streams other than work queues"
-	hasSpace := err != api.ErrAccountLimit && all.used.forStorage(storage) < all.limit.forStorage(storage)
+	hasSpace := err != api.ErrAccountLimit && all.used.forStorage(storage) <= all.limit.forStorage(storage)
 	if hasSpace && all.isFullOfIDs() {
 		text = fullOfIDs
 	}
@@ -258,7 +262,7 @@ func (s *stream) checkUsage(msg *newMessage, id []byte) *api.Error {
 }
 
 // usageExceeded returns an error if a message would exceed a limit for all streams or for the account. As in nats-server,
-// the last message may end above the limit for all streams.
+// the last message may end above the limit for all streams. Streams whose max_bytes add up to that limit can reach it exactly.
 func (s *stream) usageExceeded(msg *newMessage, id []byte) *api.Error {
 	u, all, storage := s.usage.account, s.usage.account.all, s.config.Storage
 	accountLimit := u.account.usageLimit()
@@ -267,9 +271,10 @@ func (s *stream) usageExceeded(msg *newMessage, id []byte) *api.Error {
 		earlier = int64(msg.batch.bytes)
 	}
 	switch {
-	case all.used.forStorage(storage)+earlier >= all.limit.forStorage(storage),
+	case all.used.forStorage(storage)+earlier > all.limit.forStorage(storage),
 		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
-		all.used.Index >= all.limit.Index && (len(id) > 0 || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
+		len(id) > 0 && all.refusesID(s.usage.measured.ids),
+		all.used.Index >= all.limit.Index && (msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
 		return api.ErrNoResources
 	case accountLimit.forStorage(storage) < math.MaxInt64 && u.used.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
 		return api.ErrAccountLimit
