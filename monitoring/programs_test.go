@@ -39,6 +39,7 @@ type program struct {
 
 	nc              *nats.Conn             // for the guard and the proxy
 	sub             *subscriber.Subscriber // for the subscriber
+	pub             *publisher.Publisher   // for the publisher
 	proxyURL        string
 	hasSeenLameDuck atomic.Bool
 	use             func(subject string) // subscribes; the publisher publishes
@@ -58,6 +59,7 @@ var kinds = map[string]func(*program){
 	"publisher": func(p *program) {
 		pub := testenv.MustGet[*publisher.Publisher](p.t)(publisher.Connect(p.t.Context(), p.servers[0].URL(), publisher.Config{Heartbeat: p.heartbeat}))
 		p.t.Cleanup(func() { pub.Close() })
+		p.pub = pub
 		p.handler, p.use = health.Handler(pub), func(subject string) { testenv.Must(p.t, pub.Publish(p.t.Context(), subject, nil)) }
 	},
 	"proxy": func(p *program) {

@@ -34,9 +34,9 @@ func (p *Publisher) Drain(ctx context.Context) error {
 // progress, as nats.go's Publish does. After 2 s, it emits EventCloseDelayed. To limit the wait, call Drain, or set
 // Config.CloseTimeout.
 //
-// Close waits for the results of StoreAsync by the same rule, and its error can wrap a *[StoreError]. Each result is
-// progress, so Close follows a slow worker's full queue without a bound. But below 16 KiB, it ends after 2 s without a
-// result. If a job can take a second or more, call Drain.
+// Close waits for the results of StoreAsync by the same rule, and its error can wrap a *[StoreError]. It waits while the
+// stream keeps storing messages. It gives up after 2 s without one, or after a minute if 16 KiB are left.
+// If a job can take a second or more, call Drain.
 //
 // Close waits only while a connection is open. For a Publisher from [From], it is the same as the subscriber's Close.
 //

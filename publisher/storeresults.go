@@ -107,12 +107,13 @@ func (q *storeQueue) awaitResult(ctx context.Context, s *PendingStore) error {
 	}
 	done := s.done
 	q.mu.Unlock()
-	defer q.mu.Lock()
 	select {
 	case <-done:
+		q.mu.Lock()
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		q.mu.Lock()
+		return q.explainWait(s, ctx.Err())
 	}
 }
 

@@ -22,8 +22,9 @@ type trial struct {
 	answers   *replyQueue // nil while it is parked
 	began     time.Time
 	cancel    context.CancelFunc
-	hasOthers bool // later messages wait for it
-	wasAway   bool // storeCall.wasAway of its earlier turns
+	hasOthers bool  // later messages wait for it
+	wasAway   bool  // storeCall.wasAway of its earlier turns
+	why       error // the reason for its latest delay, or nil
 }
 
 // maxStreamHold outlasts an election. A subject can also be silent for good, if it was removed or a leaf connection denies it.
@@ -162,6 +163,7 @@ func (q *storeQueue) startTrial(l *lane, s *PendingStore, began time.Time) {
 		defer q.mu.Unlock()
 		return len(l.parked) > 0
 	}
+	call.recordDelay = func(why error) error { return q.recordDelay(t, why) }
 	t.cancel = cancel
 	l.running++
 	go func() { // Ends with its result, or in rewind. Nothing waits for it.
@@ -211,11 +213,12 @@ func (q *storeQueue) endTrial(s *PendingStore, t *trial, stored Stored, err erro
 	} else {
 		q.fail(s, err)
 	}
-	if !t.hasOthers || !errors.Is(err, ErrNoStream) {
+	if !t.hasOthers || !errors.Is(err, ErrNoStream) && !errors.Is(err, errNoAck) {
 		return
 	}
 	for other := range q.list.all() { // each would need as long for the same error
-		if other.subject == s.subject && other.state == waiting {
+		hasSameStream := t.silent != "" && errors.Is(err, errNoAck) && q.holderOf(other) == t.silent
+		if other.state == waiting && (other.subject == s.subject || hasSameStream) {
 			q.fail(other, err)
 		}
 	}

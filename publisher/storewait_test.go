@@ -1,0 +1,130 @@
+package publisher_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/broker/brokertest"
+	"vigil/internal/protocol/jsapi"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// playMappedStream acks the messages of a subject that the API does not list, as after a mapping or an import.
+func playMappedStream(t *testing.T, b *brokertest.Broker, subject string, isSilent *atomic.Bool) *subscriber.Subscriber {
+	return serve(t, b, subject, func(m *subscriber.Msg) {
+		if !isSilent.Load() {
+			_ = m.Respond(t.Context(), []byte(`{"stream":"PARTS","seq":1}`))
+		}
+	})
+}
+
+// storeNew passes n messages to StoreAsync, each with a new subject.
+func storeNew(t *testing.T, pub *publisher.Publisher, from, n int) {
+	for i := range n {
+		testenv.Must(t, storeAsync(t.Context(), pub, fmt.Sprint("parts.", from+i), nil))
+	}
+}
+
+func TestMappedSubjectOutlastsAnElection(t *testing.T) {
+	for _, fault := range []string{"away", "silent"} {
+		t.Run(fault, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, isSilent := brokertest.Start(t, brokertest.Config{JetStream: true}), new(atomic.Bool)
+				stream, pub := playMappedStream(t, b, "parts.*", isSilent), connectTo(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
+				storeNew(t, pub, 0, 1)
+				testenv.Must(t, pub.Flush(t.Context()))
+				isSilent.Store(true)
+				if fault == "away" {
+					testenv.Must(t, stream.Close())
+				}
+				storeNew(t, pub, 1, 200)
+				time.AfterFunc(10*time.Second, func() { playMappedStream(t, b, "parts.*", new(atomic.Bool)) })
+				testenv.MustGet[publisher.Stored](t)(pub.Store(withinAMinute(t), "parts.new", nil))
+				testenv.Must(t, pub.Flush(withinAMinute(t)))
+			})
+		})
+	}
+}
+
+// More messages wait than can have attempts at a time.
+func TestMappedSubjectsFailTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		stream, pub := playMappedStream(t, b, "parts.*", new(atomic.Bool)), connectToOrders(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
+		storeNew(t, pub, 0, 1)
+		testenv.Must(t, errors.Join(pub.Flush(t.Context()), stream.Close()))
+		began := time.Now()
+		storeNew(t, pub, 1, 9000)
+		testenv.Must(t, storeAsync(t.Context(), pub, "orders.new", nil))
+		err := pub.Flush(withinAMinute(t))
+		failed, _ := errors.AsType[*publisher.StoreError](err)
+		took := time.Since(began)
+		if failed == nil || failed.Messages != 9000 || took < jsapi.ElectionTimeout || took > 20*time.Second {
+			t.Fatalf("after %v: %v", took, err)
+		}
+		if !errors.Is(err, publisher.ErrNoStream) || !strings.Contains(err.Error(), "or stream PARTS has been away") {
+			t.Error(err)
+		}
+
+		time.Sleep(time.Hour) // the next outage gets the whole wait again
+		storeNew(t, pub, 9001, 1)
+		time.Sleep(10 * time.Second)
+		playMappedStream(t, b, "parts.*", new(atomic.Bool))
+		testenv.Must(t, pub.Flush(withinAMinute(t)))
+	})
+}
+
+func TestFullStreamIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, events := brokertest.Start(t, brokertest.Config{JetStream: true}), new(eventlog.Log)
+		pub := connectTo(t, b, publisher.Config{OnEvent: events.Add})
+		testenv.MustGet[publisher.StreamConfig](t)(pub.EnsureStream(t.Context(), publisher.StreamConfig{Name: "JOBS", Subjects: []string{"jobs"}, WorkQueue: true, MaxBytes: 3000}))
+		testenv.MustGet[publisher.Stored](t)(pub.Store(t.Context(), "jobs", make([]byte, 2000)))
+		var last *publisher.PendingStore
+		for range 3 {
+			last = testenv.MustGet[*publisher.PendingStore](t)(pub.StoreAsync(t.Context(), "jobs", make([]byte, 2000)))
+		}
+		_, waitErr := last.Wait(withinAMinute(t))
+		r := pub.Report()
+		if _, isDeaf := r.Status.Deaf(); r.Unstored != 3 || r.At.Sub(r.StoreStuckSince) != time.Minute || isDeaf {
+			t.Errorf("%d messages wait since %v; deaf: %t", r.Unstored, r.StoreStuckSince, isDeaf)
+		}
+		for _, err := range []error{waitErr, pub.Flush(withinAMinute(t)), pub.Drain(withinAMinute(t))} {
+			_, isResult := errors.AsType[*publisher.JetStreamError](err)
+			if !errors.Is(err, context.DeadlineExceeded) || isResult || !strings.Contains(err.Error(), "stream JOBS refuses messages") {
+				t.Error(err)
+			}
+		}
+		delays := events.All(publisher.EventStoreDelayed)
+		for _, want := range []string{"stream JOBS", "10077", "3 messages waiting", "raise the limit", "call Store"} {
+			if e := delays[len(delays)-1]; !strings.Contains(e.Err.Error(), want) {
+				t.Errorf("no %q in %v", want, e.Err)
+			}
+		}
+	})
+}
+
+func TestStreamWithoutAcks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		pub := connectTo(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
+		config := `{"name":"PARTS","subjects":["parts.*"],"no_ack":true}`
+		testenv.MustGet[*publisher.Msg](t)(pub.Request(t.Context(), jsapi.Prefix+"STREAM.CREATE.PARTS", []byte(config)))
+		storeNew(t, pub, 0, 100)
+		_, storeErr := pub.Store(withinAMinute(t), "parts.new", nil)
+		for _, err := range []error{storeErr, pub.Flush(withinAMinute(t))} {
+			if !strings.Contains(fmt.Sprint(err), "stream PARTS has no_ack") || errors.Is(err, context.DeadlineExceeded) {
+				t.Error(err)
+			}
+		}
+	})
+}
