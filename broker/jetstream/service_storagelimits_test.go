@@ -61,6 +61,7 @@ func eachStorageLimit(t *testing.T, test func(*limitTest)) {
 // limitAnswer has the fields of acks and of the API's answers that the tests read.
 type limitAnswer struct {
 	Error   api.Error
+	Seq     int
 	Streams []struct{ State struct{ Bytes int } }
 }
 
@@ -180,5 +181,72 @@ func TestStorageLimitWithARepublishedBatch(t *testing.T) {
 		l.create("T", "")
 		l.expectCode("the batch", l.stage("S", "batch", 60), 0)
 		l.expectStored(storageLimit-2*limitPayload, l.largest)
+	})
+}
+
+// eachBrokerLimit is like eachStorageLimit, without the accounts. Their limit includes the next message.
+func eachBrokerLimit(t *testing.T, test func(*limitTest)) {
+	eachStorageLimit(t, func(l *limitTest) {
+		if l.errCode == api.ErrNoResources.ErrCode {
+			test(l)
+		}
+	})
+}
+
+// fillExactly creates a stream with max_bytes, and fills it to the last byte with small messages.
+func (l *limitTest) fillExactly(name string, maxBytes int, more string) {
+	l.t.Helper()
+	const size = 100
+	l.create(name, fmt.Sprintf(`,"max_bytes":%d%s`, maxBytes, more))
+	overhead := map[string]int{"memory": 16, "file": 30}[l.storage] + len(name)
+	for range maxBytes / size {
+		l.send(&nats.Msg{Subject: name, Data: make([]byte, size-overhead)})
+	}
+}
+
+func TestExactlyFullStoreAcceptsAMessage(t *testing.T) {
+	eachBrokerLimit(t, func(l *limitTest) {
+		l.fillExactly("S", storageLimit, "")
+		l.expectStored(storageLimit, storageLimit)
+		l.expectCode("a further message", limitMessage("S"), 0)
+		l.expectStored(storageLimit-limitPayload, storageLimit)
+	})
+}
+
+func TestExactlyFullStoreAcceptsABatch(t *testing.T) {
+	eachBrokerLimit(t, func(l *limitTest) {
+		l.fillExactly("S", storageLimit, "")
+		l.expectStored(storageLimit, storageLimit)
+		for _, n := range []int{1, 20, 150} { // the last batch is larger than the stream
+			l.expectCode(fmt.Sprint("a batch of ", n+1), l.stage("S", "batch", n), 0)
+			l.expectStored(storageLimit-2*limitPayload, storageLimit)
+		}
+	})
+}
+
+// A batch for a full stream takes no space from another stream, neither before its commit nor during it.
+func TestBatchForAFullStreamStopsNoOtherStream(t *testing.T) {
+	eachBrokerLimit(t, func(l *limitTest) {
+		l.fillExactly("S", storageLimit/2, `,"republish":{"src":"S","dest":"T"}`)
+		l.fillExactly("T", storageLimit/2, "")
+		l.expectStored(storageLimit, storageLimit)
+		commit := l.stage("S", "batch", 20)
+		before := l.request(limitMessage("T"))
+		l.expectCode("the batch", commit, 0)
+		after := l.request(limitMessage("T"))
+		if before.Error.ErrCode != 0 || after.Seq != before.Seq+21+1 {
+			l.t.Errorf("the other stream has answered %+v before 21 copies, and %+v after them", before, after)
+		}
+	})
+}
+
+// A stream without max_bytes has taken the space that another one has reserved.
+func TestStorageLimitWithABatchBelowMaxBytes(t *testing.T) {
+	eachStorageLimit(t, func(l *limitTest) {
+		l.create("T", "")
+		l.create("S", fmt.Sprintf(`,"max_bytes":%d`, storageLimit/2))
+		l.expectCode("the stream without max_bytes", l.stage("T", "first", 80), 0)
+		l.expectCode("the stream with max_bytes", l.stage("S", "second", 40), l.errCode)
+		l.expectStored(80*limitPayload, storageLimit)
 	})
 }

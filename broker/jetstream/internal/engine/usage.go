@@ -14,7 +14,7 @@ import (
 
 // Space is the space that streams use or may use, in bytes.
 type Space struct {
-	// Disk and Memory are for the messages of streams with that storage, also those that wait in atomic batches.
+	// Disk and Memory are for the messages of streams with that storage, and for their growth by unfinished atomic batches.
 	Disk, Memory int64
 	// Index is the memory for other data of all streams: their subjects, message IDs, TTLs and batches.
 	Index int64
@@ -102,7 +102,7 @@ func (u *accountUsage) correct() {
 			all.expiring.add(s)
 		}
 	}
-	if !all.refusesID(all.used.ids) || all.measuredAt == u.clock.Now {
+	if !all.isNearIndexLimit() || all.measuredAt == u.clock.Now {
 		return
 	}
 	all.measuredAt = u.clock.Now
@@ -120,13 +120,30 @@ func (u *accountUsage) correct() {
 	}
 }
 
-// refusesID reports whether there is no memory for another message ID of a stream whose IDs take this many bytes. Such a
-// stream must leave an eighth of them free, so that an import does not stop the other streams.
-func (all *brokerUsage) refusesID(ids int64) bool { return all.used.Index+ids/8 >= all.limit.Index }
+// refusesID reports whether a stream whose message IDs use idBytes gets no further ID. An eighth of idBytes must stay
+// free in the memory budget, so that one import does not stop the other streams.
+func (all *brokerUsage) refusesID(idBytes int64) bool {
+	return all.used.Index+idBytes/8 >= all.limit.Index
+}
 
-// isFullOfIDs reports whether the index has reached the memory budget, and at least half of it is message IDs.
+// isNearIndexLimit reports whether the memory budget would refuse an ID if one stream had all IDs.
+func (all *brokerUsage) isNearIndexLimit() bool { return all.refusesID(all.used.ids) }
+
+// isAtIndexLimit reports whether at least one stream refuses messages because of the memory budget. Call correct first.
+func (all *brokerUsage) isAtIndexLimit() bool {
+	if !all.isNearIndexLimit() { // saves the loop
+		return false
+	}
+	var largest int64
+	for s := range all.expiring {
+		largest = max(largest, s.usage.measured.ids)
+	}
+	return all.refusesID(largest)
+}
+
+// isFullOfIDs reports whether the index is at its limit, and at least half of it is message IDs. Call correct first.
 func (all *brokerUsage) isFullOfIDs() bool {
-	return all.refusesID(all.used.ids) && all.used.ids > 0 && all.used.ids >= all.used.Index/2
+	return all.used.ids > 0 && all.used.ids >= all.used.Index/2 && all.isAtIndexLimit()
 }
 
 // fullOfIDs is the text for isFullOfIDs. A purge would not help, because an ID outlasts its message.
@@ -262,18 +279,19 @@ func (s *stream) checkUsage(msg *newMessage, id []byte) *api.Error {
 }
 
 // usageExceeded returns an error if a message would exceed a limit for all streams or for the account. As in nats-server,
-// the last message may end above the limit for all streams. Streams whose max_bytes add up to that limit can reach it exactly.
+// messages are refused only when all streams are above their limit. So streams whose max_bytes add up to that limit go
+// on when they are full, and the last message of other streams may end above it.
 func (s *stream) usageExceeded(msg *newMessage, id []byte) *api.Error {
 	u, all, storage := s.usage.account, s.usage.account.all, s.config.Storage
 	accountLimit := u.account.usageLimit()
 	var earlier int64 // the messages of the same batch, which are not in the totals while they are checked
 	if msg.batch != nil {
-		earlier = int64(msg.batch.bytes)
+		earlier = s.growthBy(int64(msg.batch.bytes))
 	}
 	switch {
 	case all.used.forStorage(storage)+earlier > all.limit.forStorage(storage),
-		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
 		len(id) > 0 && all.refusesID(s.usage.measured.ids),
+		// Only some other messages, such as those with a new subject, need more memory for the index.
 		all.used.Index >= all.limit.Index && (msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
 		return api.ErrNoResources
 	case accountLimit.forStorage(storage) < math.MaxInt64 && u.used.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
@@ -282,9 +300,18 @@ func (s *stream) usageExceeded(msg *newMessage, id []byte) *api.Error {
 	return nil
 }
 
+// growthBy returns the number of bytes by which the stream grows if it gets messages of this size. It does not grow
+// above max_bytes: it discards old messages, or refuses the new ones.
+func (s *stream) growthBy(size int64) int64 {
+	if size == 0 || s.config.MaxBytes <= 0 {
+		return size
+	}
+	return min(size, max(s.config.MaxBytes-int64(s.stored.Bytes()), 0))
+}
+
 // currentUsage returns the space that the stream uses.
 func (s *stream) currentUsage() Space {
-	u := s.inStorage(int64(s.stored.Bytes()) + int64(s.batches.memory()))
+	u := s.inStorage(int64(s.stored.Bytes()) + s.growthBy(int64(s.batches.memory())))
 	u.ids = int64(s.duplicates.Memory())
 	u.Index = u.ids + int64(s.stored.IndexMemory()+s.ttls.Memory()+s.schedules.Memory()+s.batches.memory())
 	return u

@@ -113,3 +113,56 @@ func TestUsageAfterARestart(t *testing.T) {
 		t.Error("the account uses no space")
 	}
 }
+
+// storeWithID stores a message with an ID in a stream, and reports whether the stream has accepted it.
+func storeWithID(t *testing.T, s *stream, id int) bool {
+	t.Helper()
+	msg := &newMessage{subject: []byte(s.config.Subjects[0]), header: headers(nil).with(headerMsgID, fmt.Sprintf("%0100d", id))}
+	_, _, err := s.storeMessage(msg)
+	if err != nil && err != api.ErrNoResources {
+		t.Fatal(err)
+	}
+	return err == nil
+}
+
+func TestImportLeavesMemoryForOtherStreams(t *testing.T) {
+	const budget = 1 << 20
+	r := newTestEngine(t)
+	e := r.engine
+	e.allUsage.limit.Index = budget
+	r.put("IMPORT", `"subjects":["import"],"max_msgs":1`)
+	r.put("ORDERS", `"subjects":["orders"]`)
+	for id := 0; storeWithID(t, e.streams["IMPORT"], id); id++ {
+	}
+	if used := e.allUsage.used.Index; used < budget*7/8 || !e.allUsage.isFullOfIDs() {
+		t.Errorf("the import is refused at %d bytes, and that is reported: %v", used, e.allUsage.isFullOfIDs())
+	}
+	if !storeWithID(t, e.streams["ORDERS"], 1) {
+		t.Error("another stream refuses a message with an ID")
+	}
+	if got := strings.Join(r.send("1:S", "s.new", "ack", ""), ""); strings.Contains(got, "error") {
+		t.Errorf("a new subject in another stream: %s", got)
+	}
+	e.clock.Now += int64(time.Hour)
+	if !storeWithID(t, e.streams["IMPORT"], -1) {
+		t.Error("the import is refused after its IDs have expired")
+	}
+}
+
+// Many streams with few IDs each can use nearly the whole budget. That is no problem to report.
+func TestSharedBudgetIsNotReportedEarly(t *testing.T) {
+	r := newTestEngine(t)
+	e := r.engine
+	for i := range 10 {
+		name := fmt.Sprint("T", i)
+		r.put(name, fmt.Sprintf(`"subjects":["t%d"]`, i))
+		for id := range 500 {
+			storeWithID(t, e.streams[name], id)
+		}
+	}
+	e.usage.correct()
+	e.allUsage.limit.Index = e.allUsage.used.Index + e.allUsage.used.ids/16
+	if e.allUsage.isAtIndexLimit() || !storeWithID(t, e.streams["T0"], -1) {
+		t.Error("the limit is reported, or a message is refused")
+	}
+}
