@@ -62,13 +62,13 @@ func TestMappedSubjectsFailTogether(t *testing.T) {
 		stream, pub := playMappedStream(t, b, "parts.*", new(atomic.Bool)), connectToOrders(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
 		storeNew(t, pub, 0, 1)
 		testenv.Must(t, errors.Join(pub.Flush(t.Context()), stream.Close()))
-		began := time.Now()
-		storeNew(t, pub, 1, 9000)
+		began, n := time.Now(), testenv.Pick(500, 9000, 9000)
+		storeNew(t, pub, 1, n)
 		testenv.Must(t, storeAsync(t.Context(), pub, "orders.new", nil))
 		err := pub.Flush(withinAMinute(t))
 		failed, _ := errors.AsType[*publisher.StoreError](err)
 		took := time.Since(began)
-		if failed == nil || failed.Messages != 9000 || took < jsapi.ElectionTimeout || took > 20*time.Second {
+		if failed == nil || failed.Messages != int64(n) || took < jsapi.ElectionTimeout || took > 20*time.Second {
 			t.Fatalf("after %v: %v", took, err)
 		}
 		if !errors.Is(err, publisher.ErrNoStream) || !strings.Contains(err.Error(), "or stream PARTS has been away") {
@@ -76,7 +76,7 @@ func TestMappedSubjectsFailTogether(t *testing.T) {
 		}
 
 		time.Sleep(time.Hour) // the next outage gets the whole wait again
-		storeNew(t, pub, 9001, 1)
+		storeNew(t, pub, n+1, 1)
 		time.Sleep(10 * time.Second)
 		playMappedStream(t, b, "parts.*", new(atomic.Bool))
 		testenv.Must(t, pub.Flush(withinAMinute(t)))
