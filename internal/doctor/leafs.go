@@ -5,6 +5,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // This file finds the leaf nodes and hubs that were not queried. One end of a leaf connection does not report the
@@ -34,6 +35,23 @@ func (s *Snapshot) leafEnds() (ends []leafEnd) {
 func (s *Snapshot) hasLeafs() bool { return len(s.leafEnds()) > 0 }
 
 func (s *Snapshot) mayHaveLeafs() bool { return s.hasLeafs() || len(s.Gaps) > 0 }
+
+// leafMayHaveJetStream reports whether a leaf connection may lead to JetStream. It then has a subscription to the API.
+func (s *Snapshot) leafMayHaveJetStream() bool {
+	isAPI := func(sub Subscription) bool { return strings.HasPrefix(sub.Subject, "$JS.") }
+	for i := range s.Servers {
+		server := &s.Servers[i]
+		if len(server.Leafs) > 0 {
+			return true
+		}
+		for k := range server.Clients {
+			if c := &server.Clients[k]; server.leafEndOf(c).at != nil && (len(c.Subs) < c.NumSubs || slices.ContainsFunc(c.Subs, isAPI)) {
+				return true
+			}
+		}
+	}
+	return len(s.Gaps) > 0
+}
 
 // unqueriedLeafs returns the leaf connections whose other server is not in the snapshot.
 func (s *Snapshot) unqueriedLeafs() []leafEnd {

@@ -223,6 +223,23 @@ func TestOrdinaryUserFindsAHungServer(t *testing.T) {
 	}
 }
 
+// The cluster no longer announces that server, so only --server shows it.
+func TestOrdinaryUserFindsAStoppedServer(t *testing.T) {
+	t.Parallel()
+	_, n2 := startPairWith(t, accounts("", ""), accounts("", ""))
+	subscribe(t, login(t, n2, "app"), "orders.new")
+	stopped := fmt.Sprint("127.0.0.1:", testenv.Port(t))
+	for _, subject := range []string{"", "orders.new"} {
+		t.Run(subject, func(t *testing.T) {
+			t.Parallel()
+			flags := strings.Replace(as("app", n2), n2.ClientURL(), n2.ClientURL()+",nats://"+stopped, 1)
+			if status, headline := result(t, connectDoctor(t, subject, flags)); status == ok || !strings.Contains(headline, stopped) {
+				t.Errorf("%v: %s", status, headline)
+			}
+		})
+	}
+}
+
 // After a reload, nats-server passes only the first answer of all servers to an ordinary user.
 func TestDoctorStartsAfterAReload(t *testing.T) {
 	t.Parallel()

@@ -58,7 +58,8 @@ Which clients the command sees depends on how you run it:
                                    URLs; the command connects as a client only if you
                                    also name a server or a user
 
-The result is OK only if each request got a complete answer, and no server is missing.
+The result is OK only if each request got a complete answer, and no known server is missing.
+As an ordinary user, name all servers in --server: the cluster announces no stopped one.
 The last lines of the report list what the command could not ask for with your login.
 
 An ordinary user cannot read the permissions of routes. So the command logs in at each

@@ -29,6 +29,9 @@ type peer struct {
 	serverName string // from the latest login
 	hangs      bool   // it accepts connections, and sends nothing
 	mayHang    bool   // meet must check that
+
+	isGiven   bool      // it is in --server. An announced address may be one that nobody can reach
+	downSince time.Time // since when a given address accepts no connection; else zero
 }
 
 // isDue reports whether p gets an attempt in any case.

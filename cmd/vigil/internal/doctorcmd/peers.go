@@ -45,6 +45,7 @@ func (t *tracing) setOthers(servers []client.OtherServer) {
 			p = old[i]
 			old = slices.Delete(old, i, i+1)
 		}
+		p.isGiven = server.IsGiven
 		t.others = append(t.others, p)
 	}
 	for _, p := range old {
