@@ -15,7 +15,7 @@ var _ = func(ctx context.Context, db *sql.DB, m *subscriber.Msg, bill func(*sql.
 		return err
 	}
 	defer tx.Rollback()
-	result, err := tx.ExecContext(ctx, "INSERT INTO handled VALUES ($1) ON CONFLICT DO NOTHING", m.Header.Get("Nats-Msg-Id"))
+	result, err := tx.ExecContext(ctx, "INSERT INTO handled VALUES ($1, $2) ON CONFLICT DO NOTHING", "billing", m.Header.Get("Nats-Msg-Id"))
 	if err != nil {
 		return err
 	}
