@@ -1,6 +1,6 @@
 //go:build slow && unix
 
-// Package leaderloss_test tests Store and StoreAsync while a stream in a cluster of nats-server processes loses its leader.
+// Package leaderloss_test tests Store, StoreAsync and Batches while a stream in a cluster of nats-server processes loses its leader.
 package leaderloss_test
 
 import (
@@ -23,7 +23,7 @@ import (
 	"vigil/publisher"
 )
 
-func TestMain(m *testing.M) { cluster.Main(m, len(faults)) }
+func TestMain(m *testing.M) { cluster.Main(m, len(faults)+1) }
 
 var faults = []leaderFault{
 	{name: "kill", begin: func(s *cluster.Server) error { s.Process.Kill(); return nil }},

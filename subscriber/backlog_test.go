@@ -1,0 +1,94 @@
+package subscriber_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/internal/testenv"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// eachOrderedReader runs test for each reader that keeps the order, and for each kind of stream that it can read.
+func eachOrderedReader(t *testing.T, test func(t *testing.T, s shop, replay subscriber.Option)) {
+	for name, c := range map[string]struct {
+		stream publisher.StreamConfig
+		option subscriber.ReplayOption
+	}{
+		"Replay":                  {option: subscriber.FromBeginning()},
+		"Durable":                 {option: subscriber.Durable("cache")},
+		"Durable in a work queue": {publisher.StreamConfig{WorkQueue: true}, subscriber.Durable("cache")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { test(t, startShop(t, c.stream), subscriber.Replay(c.option)) })
+		})
+	}
+}
+
+func expectBacklog(t *testing.T, orders *subscriber.Subscription, want int64) {
+	t.Helper()
+	if n, isKnown := orders.Backlog(); n != want || !isKnown {
+		t.Fatalf("the backlog is %d, %v; want %d, true", n, isKnown, want)
+	}
+}
+
+func handleAll(t *testing.T, orders *subscriber.Subscription) {
+	go func() {
+		for range orders.Messages(t.Context()) {
+		}
+	}()
+}
+
+func TestBacklogCountsOnlyTheOwnSubject(t *testing.T) {
+	eachOrderedReader(t, func(t *testing.T, s shop, replay subscriber.Option) {
+		const old = 300 // more than Durable prefetches
+		for range old {
+			s.store(t, "orders.new", 1)
+			s.store(t, "orders.paid", 1)
+		}
+		orders, left := s.read(t, subscriber.Config{}, replay), old
+		for m, err := range orders.Messages(within(t)) {
+			testenv.Must(t, err)
+			expectBacklog(t, orders, int64(left))
+			if left--; m.Backlog() != left {
+				t.Fatalf("%d messages follow, but the message says %d", left, m.Backlog())
+			}
+			if left == 0 {
+				break
+			}
+		}
+		handleAll(t, orders) // after a break, Durable passes the last message again
+		time.Sleep(time.Second)
+		expectBacklog(t, orders, 0)
+	})
+}
+
+func TestBacklogEndsAfterAPurge(t *testing.T) {
+	eachOrderedReader(t, func(t *testing.T, s shop, replay subscriber.Option) {
+		s.store(t, "orders.new", 300)
+		orders := s.read(t, subscriber.Config{}, replay, subscriber.MaxPending(100, 0))
+		expectBacklog(t, orders, 300)
+		testenv.MustGet[*publisher.Msg](t)(s.pub.Request(t.Context(), "$JS.API.STREAM.PURGE.orders", nil))
+		handleAll(t, orders)
+		time.Sleep(10 * time.Second)
+		expectBacklog(t, orders, 0)
+	})
+}
+
+func TestBacklogIsNotZeroInAnOutage(t *testing.T) {
+	eachOrderedReader(t, func(t *testing.T, s shop, replay subscriber.Option) {
+		orders := s.read(t, subscriber.Config{Name: "cache"}, replay)
+		expectBacklog(t, orders, 0)
+		s.Client("cache").Crash(t)
+		s.RefuseConnects(t)
+		s.store(t, "orders.new", 3)
+		time.Sleep(5 * time.Second)
+		if n, isKnown := orders.Backlog(); n == 0 && isKnown {
+			t.Fatal("the reader claims to have caught up")
+		}
+		s.Heal(t)
+		time.Sleep(30 * time.Second)
+		expectBacklog(t, orders, 3)
+	})
+}
