@@ -71,7 +71,7 @@ func TestMappedSubjectsFailTogether(t *testing.T) {
 		if failed == nil || failed.Messages != int64(n) || took < jsapi.ElectionTimeout || took > 20*time.Second {
 			t.Fatalf("after %v: %v", took, err)
 		}
-		if !errors.Is(err, publisher.ErrNoStream) || !strings.Contains(err.Error(), "or stream PARTS has been away") {
+		if !errors.Is(err, publisher.ErrNoStream) || !strings.Contains(err.Error(), "or stream PARTS is away") {
 			t.Error(err)
 		}
 
@@ -80,6 +80,29 @@ func TestMappedSubjectsFailTogether(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		playMappedStream(t, b, "parts.*", new(atomic.Bool))
 		testenv.Must(t, pub.Flush(withinAMinute(t)))
+	})
+}
+
+// After a mapping, the API shows the stream, but not the subject.
+func TestTypoDoesNotUseUpTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t, brokertest.Config{JetStream: true})
+		stream, pub := playMappedStream(t, b, "parts.0", new(atomic.Bool)), connectTo(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
+		testenv.MustGet[publisher.StreamConfig](t)(pub.EnsureStream(t.Context(), publisher.StreamConfig{Name: "PARTS", Subjects: []string{"mapped.>"}}))
+		expectFailureAfter := func(subject string, least, most time.Duration) {
+			t.Helper()
+			began := time.Now()
+			_, err := pub.Store(withinAMinute(t), subject, nil)
+			if took := time.Since(began); !errors.Is(err, publisher.ErrNoStream) || took < least || took > most {
+				t.Errorf("%s, after %v: %v", subject, took, err)
+			}
+		}
+		testenv.MustGet[publisher.Stored](t)(pub.Store(t.Context(), "parts.0", nil))
+		expectFailureAfter("parts.typo", 0, 2*time.Second)
+
+		testenv.MustGet[*publisher.Msg](t)(pub.Request(t.Context(), jsapi.Prefix+"STREAM.DELETE.PARTS", nil))
+		testenv.Must(t, stream.Close())
+		expectFailureAfter("parts.0", jsapi.ElectionTimeout, 20*time.Second)
 	})
 }
 

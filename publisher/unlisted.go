@@ -25,6 +25,7 @@ type unlisted struct {
 	examples []string
 	// The first and the latest failed attempt since the stream's last ack. All messages share this wait.
 	failedSince, failedAt time.Time
+	servedAt              time.Time // when the API has last shown that the stream is not away
 }
 
 func (u *unlisted) resembles(subj string) bool {
@@ -42,6 +43,8 @@ func (u *unlisted) recordAck(subj string) {
 		u.examples = append(u.examples, strings.Clone(subj))
 	}
 }
+
+func (u *unlisted) recordServed(now time.Time) { u.failedSince, u.servedAt = time.Time{}, now }
 
 // recordFailure returns the beginning of the wait.
 func (u *unlisted) recordFailure(now time.Time) (since time.Time) {
