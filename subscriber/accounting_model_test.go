@@ -46,6 +46,9 @@ func runSchedule(t *testing.T, seed int, hasSetback bool) {
 			s.setback = oneOf(random, byPowerLoss, byPowerLoss, byRestore)
 			s.isWorkers = s.isDurable && random.IntN(3) == 0
 		}
+		if seed%3 == 0 && !s.isWorkers {
+			s.batchLimit, s.batchSeed = oneOf(random, 1, 2, 5, 20, 1000), random.Uint64()
+		}
 		w := newWorld(t, p, s)
 		w.note("repeat with -run TestAccounting -accounting.seed %d", seed)
 		newSchedule(w, random).run()
@@ -104,6 +107,13 @@ func newSchedule(w *world, random *rand.Rand) *schedule {
 	}
 	if random.IntN(10) > 0 {
 		s.hindrances = someOf(random, all...)
+	}
+	if w.batchLimit > 0 {
+		held := hindrance{s.holdBatch, func() { w.setHeld(false) }}
+		s.hindrances = append(s.hindrances, held, held)
+	}
+	if w.batchLimit > 0 && w.isDurable && random.IntN(2) == 0 {
+		s.changes = append(s.changes, s.deleteConsumer)
 	}
 	return s
 }
@@ -187,7 +197,7 @@ func parallelIfSubtest(t *testing.T) {
 	}
 }
 
-// forEachReader runs a script with Replay and Durable, for one subject and for all. The four rules
+// forEachReader runs a script with Replay and Durable, for one subject and for all. The rules
 // apply to it, too.
 func forEachReader(t *testing.T, s setup, script func(t *testing.T, w *world)) {
 	parallelIfSubtest(t)

@@ -16,6 +16,9 @@ import (
 //  2. An event admits each loss: with a count that includes it, with an error, or as "unknown".
 //  3. NoneMissed is true.
 //  4. Dropped is never too high, and "unknown" needs a removal.
+//  5. A batch keeps its limit and the order. After a rollback, the next one begins with the same message.
+//  6. Backlog includes the current messages. It is not a known 0 while a message waits that was stored
+//     before the run began, or that a delivery has announced. It is a known 0 in the end.
 //
 // Workers has no order and no reports, so it must only handle each message that the stream has at the
 // end. After the stream has lost its end, a reader may repeat messages, except Replay after a power loss.
@@ -37,7 +40,7 @@ type message struct {
 
 func (m *message) String() string { return fmt.Sprint(m.seq) }
 
-// handling is a call of the handler.
+// handling is a message that the program has got, and has not rolled back.
 type handling struct {
 	id int
 	at time.Duration
@@ -65,6 +68,8 @@ type run struct {
 	reports  []report
 	setbacks []setbackOfRun
 
+	lastBatchAt int // the index in handled of the last batch, or of the last message for a handler
+
 	connectedAt       time.Duration // of the latest connection
 	disturbedAt       time.Duration // the latest fault of its link; negative without one
 	endingAt, endedAt time.Duration
@@ -86,7 +91,9 @@ func (r *run) hasHandled(id int) bool {
 }
 
 // mayBeUnacked reports whether the broker may lack the ack of a message that the run has handled.
-func (r *run) mayBeUnacked(id int) bool { return r.disturbedAt >= 0 || id == r.lastID() }
+func (r *run) mayBeUnacked(id int) bool {
+	return r.disturbedAt >= 0 || slices.ContainsFunc(r.handled[r.lastBatchAt:], func(h handling) bool { return h.id == id })
+}
 
 func (r *run) dropped() (sum int) {
 	for _, e := range r.reports {

@@ -68,6 +68,9 @@ func (p *program) callSubscriber(ctx context.Context, r *rand.Rand) {
 				if stats := s.Stats(); stats.Pending < 0 || stats.PendingBytes < 0 || stats.Delivered < 0 {
 					p.t.Errorf("%s: %+v", s.description, stats)
 				}
+				if n, isKnown := s.Backlog(); n < 0 || isKnown && s.subject != "kept.*" {
+					p.t.Errorf("%s: Backlog returns %d, %t", s.description, n, isKnown)
+				}
 			}
 		},
 		func() {

@@ -37,7 +37,7 @@ func (s *subscription) add(name string, options ...subscriber.Option) {
 func (s *subscription) has(name string) bool { return slices.Contains(s.description, name) }
 
 func (p *program) planSubscription(r *rand.Rand) *subscription {
-	s := &subscription{program: p, subject: "live.*", form: oneOf(r, "handler", "loop", "channel")}
+	s := &subscription{program: p, subject: "live.*", form: oneOf(r, "handler", "loop", "batches", "channel")}
 	name := fmt.Sprint("n", r.Uint32())
 	if r.IntN(4) == 0 {
 		name = "shared"
@@ -53,7 +53,7 @@ func (p *program) planSubscription(r *rand.Rand) *subscription {
 		s.add(kind, oneOf(r, subscriber.Replay(), subscriber.Replay(start, subscriber.FromStream(stream.Name))))
 	case "Durable":
 		s.add(kind, subscriber.Replay(subscriber.Durable("d"+name)))
-		s.form = oneOf(r, "handler", "loop")
+		s.form = oneOf(r, "handler", "loop", "batches")
 	case "Workers":
 		s.add(kind, subscriber.Replay(subscriber.Workers("w"+name)), subscriber.JobTimeout(oneOf(r, 0, 30*time.Millisecond)))
 		s.form = "handler"
@@ -74,7 +74,7 @@ func (p *program) planSubscription(r *rand.Rand) *subscription {
 	if r.IntN(4) == 0 {
 		s.add("Reuse", subscriber.Reuse())
 	}
-	if r.IntN(6) == 0 {
+	if s.form != "batches" && r.IntN(6) == 0 { // Batches refuses the option
 		s.add("DropRepeats", subscriber.DropRepeats(8, time.Second))
 	}
 	if s.form == "handler" && kind != "Durable" && r.IntN(2) == 0 {
@@ -105,6 +105,8 @@ func (p *program) subscribe(r *rand.Rand) {
 	switch s.form {
 	case "loop":
 		p.spawn(s.readInLoops)
+	case "batches":
+		p.spawn(s.readBatches)
 	case "channel":
 		p.spawn(s.readChannel)
 	}
@@ -139,6 +141,30 @@ func (s *subscription) readInLoops() {
 		s.handle(m)
 		if s.program.isActive.Load() && s.program.newRand().IntN(10) == 0 {
 			defer s.readInLoops()
+			return
+		}
+	}
+}
+
+// readBatches sometimes leaves its loop, and begins another one with a new limit.
+func (s *subscription) readBatches() {
+	p, r := s.program, s.program.newRand()
+	limit := oneOf(r, 1, 2, 10, 1000)
+	for batch, err := range s.Batches(context.Background(), limit) {
+		if err != nil {
+			continue
+		}
+		if len(batch) == 0 || len(batch) > limit {
+			p.t.Errorf("%s: a batch has %d messages, with a limit of %d", s.description, len(batch), limit)
+		}
+		for i, m := range batch {
+			if s.has("Durable") && i > 0 && m.Sequence <= batch[i-1].Sequence {
+				p.t.Errorf("%s: a batch has sequence %d after %d", s.description, m.Sequence, batch[i-1].Sequence)
+			}
+			s.handle(m)
+		}
+		if p.isActive.Load() && r.IntN(10) == 0 {
+			defer s.readBatches()
 			return
 		}
 	}
