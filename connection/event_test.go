@@ -32,11 +32,11 @@ func TestSentences(t *testing.T) {
 			Kind: EventResumed, Server: "nats://b:1", QueueGroupsAtRisk: true},
 		"resumed: nats://b:1: no message was missed; the old server may not have passed on all messages that it has confirmed": {
 			Kind: EventResumed, Server: "nats://b:1", ConfirmedAtRisk: true},
-		"caught up: s: 0 messages received late; no message was missed":              {Kind: EventCaughtUp, Subject: "s", NoneMissed: true},
-		"caught up: s: the stream had removed 5 messages":                            {Kind: EventCaughtUp, Subject: "s", Dropped: Tally{Messages: 5}},
-		"caught up: s: the stream had removed up to 5 messages":                      {Kind: EventCaughtUp, Subject: "s", Dropped: Tally{Messages: 5}, MayCountOthers: true},
-		"caught up: s: it is unknown whether the stream had removed unread messages": {Kind: EventCaughtUp, Subject: "s"},
-		"caught up: s: new stream":                                                   {Kind: EventCaughtUp, Subject: "s", Err: errors.New("new stream")},
+		"caught up: s: 0 messages received late; no message was missed": {Kind: EventCaughtUp, Subject: "s", NoneMissed: true},
+		"caught up: s: the stream had removed 5 messages":               {Kind: EventCaughtUp, Subject: "s", Dropped: Tally{Messages: 5}},
+		"caught up: s: the stream had removed up to 5 messages":         {Kind: EventCaughtUp, Subject: "s", Dropped: Tally{Messages: 5}, MayCountOthers: true},
+		"caught up: s: it is unknown whether the stream had removed unread messages, because it has deleted some while this reader was away, or could not be checked": {Kind: EventCaughtUp, Subject: "s"},
+		"caught up: s: new stream": {Kind: EventCaughtUp, Subject: "s", Err: errors.New("new stream")},
 
 		"protected: also subscribed at nats://b:1":                                 {Kind: EventProtected, Server: "nats://b:1"},
 		"unprotected: nats://a:1: the server is not in a cluster":                  {Kind: EventUnprotected, Server: "nats://a:1", Err: ErrNoCluster},

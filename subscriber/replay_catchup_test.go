@@ -87,6 +87,7 @@ func (r *cutReader) read(t *testing.T, opts ...subscriber.ReplayOption) {
 
 func TestCatchUpEvents(t *testing.T) {
 	const proved = " received late; no message was missed"
+	const unknown = " received late; it is unknown whether the stream had removed others, because it has deleted some while this reader was away, or could not be checked"
 	for _, tc := range []struct {
 		name     string
 		isKept   bool   // the stale connection works again
@@ -98,8 +99,8 @@ func TestCatchUpEvents(t *testing.T) {
 		{"late", false, "aaa", "", "3 messages" + proved},
 		{"other subjects", false, "babab", "", "2 messages" + proved},
 		{"purged", false, "aaaa", "STREAM.PURGE.S", "2 messages received late; the stream had removed up to 2 messages"},
-		{"a hole", false, "aaaa", "STREAM.MSG.DELETE.S", "3 messages received late; it is unknown whether the stream had removed others"},
-		{"no end", false, "aaa", "STREAM.MSG.DELETE.S", "2 messages received late; it is unknown whether the stream had removed others"},
+		{"a hole", false, "aaaa", "STREAM.MSG.DELETE.S", "3 messages" + unknown},
+		{"no end", false, "aaa", "STREAM.MSG.DELETE.S", "2 messages" + unknown},
 		{"kept, nothing", true, "", "", "0 messages" + proved},
 		{"kept, late", true, "aaa", "", "3 messages" + proved},
 		{"kept, other subjects", true, "babab", "", "2 messages" + proved},

@@ -266,6 +266,10 @@ const maxPending = min(1<<40-1, math.MaxInt)
 
 func (r *reader) sizeUpTo(i item, limit int64) int {
 	n, ok := i.value.(int64)
+	if _, isSize := sizeOf(i.value); !ok && isSize {
+		r.errorf(i, "want a size without quotes, such as 1MB")
+		return 0
+	}
 	if !ok || n < 0 || n > limit {
 		r.errorf(i, "want a size such as 1048576 or 1MB, less than %dGB", (limit+1)>>30)
 		return 0

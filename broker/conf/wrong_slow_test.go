@@ -98,6 +98,7 @@ func TestWrongFiles(t *testing.T) {
 		{"* jetstream {store_dir: x}\naccounts: {SYS: {jetstream: enabled}}, system_account: SYS", ":2: accounts.SYS.jetstream: the system account cannot have streams"},
 		{"* jetstream {\n key: " + secret + " }", ":2: jetstream.key: not supported: messages would be stored unencrypted"},
 		{"* jetstream { tpm { keys_file: k } }", ":1: jetstream.tpm: not supported: messages would be stored unencrypted"},
+		{`max_payload: "2MB"`, ":1: max_payload: want a size without quotes"},
 		{"jetstream { max_file: much }", ":1: jetstream.max_file: want a size such as 512MB"},
 		{"accounts { A { jetstream { disk_max_stream_bytes: much } } }", ":1: accounts.A.jetstream.disk_max_stream_bytes: want a size such as 512MB"},
 		{"jetstream { limits { max_ack_pendign: 5 } }", "jetstream.limits.max_ack_pendign: unknown key; did you mean max_ack_pending?"},

@@ -15,16 +15,7 @@ const maxHinted = 5
 // SubjectsHint returns the end of an error text for a subject that no stream holds, such as `; streams hold "orders.>"`.
 // list is the answer to StreamList. The subjects that begin like subj come first. Without subjects, the result is empty.
 func SubjectsHint(list []byte, subj string) string {
-	var page struct {
-		Streams []Stream `json:"streams"`
-	}
-	if Decode(list, &page) != nil {
-		return ""
-	}
-	var held []string
-	for _, s := range page.Streams {
-		held = append(held, s.Config.Subjects...)
-	}
+	held := HeldSubjects(list)
 	if len(held) == 0 {
 		return ""
 	}
@@ -40,6 +31,20 @@ func SubjectsHint(list []byte, subj string) string {
 		hint += " and more, see 'vigil stream ls'"
 	}
 	return hint
+}
+
+// HeldSubjects returns the subjects of all streams in an answer to StreamList, or none if that is an error.
+func HeldSubjects(list []byte) (held []string) {
+	var page struct {
+		Streams []Stream `json:"streams"`
+	}
+	if Decode(list, &page) != nil {
+		return nil
+	}
+	for _, s := range page.Streams {
+		held = append(held, s.Config.Subjects...)
+	}
+	return held
 }
 
 func commonPrefixLen(a, b string) (n int) {
