@@ -125,7 +125,11 @@ func TestGoPageInOrder(t *testing.T) {
 	cache := blockWith(t, workerPage, "type cache struct")  // see cache_test.go
 	storeFaster := blockWith(t, workerPage, "StoreAsync")   // see storefaster_test.go
 	rollout := blockWith(t, workerPage, "ErrStreamDiffers") // see rollout_test.go
-	shown = slices.DeleteFunc(shown, func(block string) bool { return block == cache || block == storeFaster || block == rollout })
+	outbox := blockWith(t, workerPage, "StoreMsgAsync")     // these three: see outbox_test.go
+	backlog, batches := blockWith(t, workerPage, ".Backlog()"), blockWith(t, workerPage, ".Batches(")
+	shown = slices.DeleteFunc(shown, func(block string) bool {
+		return slices.Contains([]string{cache, storeFaster, rollout, outbox, backlog, batches}, block)
+	})
 	if len(shown) != 13 {
 		t.Fatalf("%s has %d further blocks, but this test follows 13", workerPage, len(shown))
 	}
