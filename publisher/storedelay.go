@@ -25,11 +25,11 @@ func (r *refusal) Error() string {
 
 func (r *refusal) Unwrap() error { return r.answer }
 
-// recordDelay records why an attempt of t has failed, and returns the error for the event.
-func (q *storeQueue) recordDelay(t *trial, why error) error {
+// recordDelay records why an attempt of r has failed, and returns the error for the event.
+func (q *storeQueue) recordDelay(r *retry, why error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	t.why = why
+	r.why = why
 	if _, isRefusal := errors.AsType[*refusal](why); !isRefusal {
 		return why
 	}
@@ -37,11 +37,11 @@ func (q *storeQueue) recordDelay(t *trial, why error) error {
 		"so call Store if the order matters", why, units.Count(q.list.tally.Messages, "message"))
 }
 
-// oldestTrial returns the trial that has had a reason to wait for the longest time, or nil. The caller holds mu.
-func (q *storeQueue) oldestTrial() (oldest *trial) {
-	for _, t := range q.trials {
-		if t.why != nil && (oldest == nil || t.began.Before(oldest.began)) {
-			oldest = t
+// oldestRetry returns the retry that has had a reason to wait for the longest time, or nil. The caller holds mu.
+func (q *storeQueue) oldestRetry() (oldest *retry) {
+	for _, r := range q.retries {
+		if r.why != nil && (oldest == nil || r.began.Before(oldest.began)) {
+			oldest = r
 		}
 	}
 	return oldest
@@ -50,22 +50,22 @@ func (q *storeQueue) oldestTrial() (oldest *trial) {
 // explainWait adds to the error of a context why s has no result. It does not wrap that reason, which would look like a
 // result. The caller holds mu.
 func (q *storeQueue) explainWait(s *PendingStore, ctxErr error) error {
-	t := q.findTrial(s)
-	if t == nil || t.why == nil {
-		t = q.oldestTrial()
+	r := q.findRetry(s)
+	if r == nil || r.why == nil {
+		r = q.oldestRetry()
 	}
-	if t == nil {
+	if r == nil {
 		return ctxErr
 	}
-	return fmt.Errorf("%w; %s waiting to be stored: %v", ctxErr, units.Count(q.list.tally.Messages, "message"), t.why)
+	return fmt.Errorf("%w; %s waiting to be stored: %v", ctxErr, units.Count(q.list.tally.Messages, "message"), r.why)
 }
 
 // Waiting implements client.Outbox.
 func (q *storeQueue) Waiting() (messages int64, stuckSince time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if t := q.oldestTrial(); t != nil {
-		stuckSince = t.began
+	if r := q.oldestRetry(); r != nil {
+		stuckSince = r.began
 	}
 	return q.list.tally.Messages, stuckSince
 }

@@ -17,8 +17,8 @@ const maxExamples = 100
 
 // finish gives a message its result, and removes it. The caller holds mu.
 func (q *storeQueue) finish(s *PendingStore, stored Stored, err error) {
-	if s.state == inTrial {
-		q.removeTrial(s)
+	if s.state == retrying {
+		q.removeRetry(s)
 	}
 	q.setState(s, finished)
 	if q.cursor == s {
