@@ -61,9 +61,9 @@ type Merger struct {
 	nc      *nats.Conn
 	silence [2]*liveness.SilenceTimer // by merge.Side
 
-	hasSubs, hasNews, isFull atomic.Bool  // for MergerFacts; independent of each other
-	adopted, saved           atomic.Int64 // for Describe
-	limitErrors              atomic.Int64 // counts nats.ErrMaxSubscriptionsExceeded on nc
+	hasSubs, hasSubscriptionChanged, isFull atomic.Bool  // for MergerFacts; independent of each other
+	adopted, saved                          atomic.Int64 // for Describe
+	limitErrors                             atomic.Int64 // counts nats.ErrMaxSubscriptionsExceeded on nc
 
 	posted    callQueue
 	reporting sync.Mutex // held while the program's error handler gets nats.ErrSlowConsumer
@@ -105,7 +105,7 @@ func (m *Merger) SetOwn(c *transport.Conn) {
 
 // compareSoon requests a comparison from the owner, after a change.
 func (m *Merger) compareSoon() {
-	hadNews := m.hasNews.Swap(true)
+	hadNews := m.hasSubscriptionChanged.Swap(true)
 	if !hadNews {
 		m.owner.Tick()
 	}
@@ -117,7 +117,7 @@ func (m *Merger) Compare(round merge.Round) {
 }
 
 func (m *Merger) compareLocked(round merge.Round) {
-	m.hasNews.Store(false)
+	m.hasSubscriptionChanged.Store(false)
 	m.isFull.Store(false)
 	answers := m.answersLocked()
 	if m.spare == nil { // Yield may have closed it
@@ -261,11 +261,11 @@ func (m *Merger) endOwnLocked() {
 }
 
 // MergerFacts has a merger's part of lines.DriverFacts.
-type MergerFacts struct{ HasSubs, HasNews, IsFull bool }
+type MergerFacts struct{ HasSubs, HasSubscriptionChanged, IsFull bool }
 
 // Facts returns the present facts. It does not wait.
 func (m *Merger) Facts() MergerFacts {
-	return MergerFacts{HasSubs: m.hasSubs.Load(), HasNews: m.hasNews.Load(), IsFull: m.isFull.Load()}
+	return MergerFacts{HasSubs: m.hasSubs.Load(), HasSubscriptionChanged: m.hasSubscriptionChanged.Load(), IsFull: m.isFull.Load()}
 }
 
 // Silence returns the timer that follows the messages of a line. It does not wait.

@@ -51,7 +51,7 @@ func connect(t *testing.T, cfg Config) *driver {
 func connectTwice(t *testing.T, cfg Config) *driver {
 	t.Helper()
 	d := connect(t, cfg)
-	d.HasAlways = true
+	d.NeedsSpareAlways = true
 	d.summary.Waiting = 1
 	d.tick()
 	d.want(Search)
@@ -125,10 +125,10 @@ func (d *driver) end() {
 // compareAgain causes a comparison by news of a subscription.
 func (d *driver) compareAgain() {
 	d.t.Helper()
-	d.HasNews = true
+	d.HasSubscriptionChanged = true
 	d.now = d.now.Add(liveness.PollInterval)
 	d.tick()
-	d.HasNews = false
+	d.HasSubscriptionChanged = false
 	d.want(Compare)
 }
 

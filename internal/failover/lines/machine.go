@@ -162,11 +162,11 @@ type DriverFacts struct {
 	Lines [2]Line // by merge.Side; ignored for a line that does not exist
 
 	// The driver has such subscriptions, and may have a second server for them.
-	HasAlways  bool
-	HasOnDoubt bool
+	NeedsSpareAlways  bool
+	NeedsSpareOnDoubt bool
 	// Since the last comparison began:
-	HasNews bool // a subscription has changed or woken
-	IsFull  bool // the held messages have passed their limit
+	HasSubscriptionChanged bool // a subscription has changed or woken
+	IsFull                 bool // the held messages have passed their limit
 	// Published messages wait until the move ends, or the spare line does.
 	IsPublishingPaused bool
 

@@ -135,7 +135,7 @@ func TestInterruptedMoveNeedsANewPong(t *testing.T) {
 
 func TestServerThatIsCutOffIsLeftAfterAnOverlap(t *testing.T) {
 	d := connect(t, adopting)
-	d.HasAlways = true
+	d.NeedsSpareAlways = true
 	d.tick()
 	d.summary = incomplete
 	d.summary.LastSubscribed = d.now

@@ -87,7 +87,7 @@ func TestEachSilenceGetsItsOwnDials(t *testing.T) {
 
 func TestNewLineInheritsNoDoubt(t *testing.T) {
 	d := connect(t, adopting)
-	d.HasOnDoubt = true
+	d.NeedsSpareOnDoubt = true
 	for range 3 {
 		d.delayPong()
 		d.wantAfter(liveness.DoubtWithoutSecond, Search) // false doubts would double this time
@@ -108,7 +108,7 @@ func TestNewLineInheritsNoPing(t *testing.T) {
 
 func TestSubscriptionsAreNewAtANewServer(t *testing.T) {
 	d := connect(t, library)
-	d.HasAlways = true
+	d.NeedsSpareAlways = true
 	d.summary.Waiting = 1
 	d.tick()
 	d.end()

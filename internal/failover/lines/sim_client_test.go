@@ -67,7 +67,7 @@ func (d *clientDriver) handleEnd() {
 }
 
 func (d *clientDriver) probed(c *conn) {
-	if c == d.own && (d.facts.HasAlways || d.facts.HasOnDoubt) && d.describe(merge.Own, c).Doubt.WasFlowing() {
+	if c == d.own && (d.facts.NeedsSpareAlways || d.facts.NeedsSpareOnDoubt) && d.describe(merge.Own, c).Doubt.WasFlowing() {
 		d.tick()
 	}
 }
@@ -109,7 +109,7 @@ func (d *clientDriver) closed(c *conn) {
 
 func (d *clientDriver) addFacts(f *lines.DriverFacts) {
 	f.Lines[merge.Own], f.Exchanged, f.IsBusy = d.describe(merge.Own, d.own), d.delivered, d.isProgramSlow()
-	d.wakeOnPong[merge.Own] = len(d.own.waiting) > 0 && (f.HasAlways || f.HasOnDoubt || d.spare != nil)
+	d.wakeOnPong[merge.Own] = len(d.own.waiting) > 0 && (f.NeedsSpareAlways || f.NeedsSpareOnDoubt || d.spare != nil)
 	if c := d.spare; c != nil {
 		f.Lines[merge.Spare], d.wakeOnPong[merge.Spare] = d.describe(merge.Spare, c), len(c.waiting) > 0
 		f.Lines[merge.Spare].HasFailed = !c.isOpen() || c.info.InLameDuck

@@ -41,12 +41,12 @@ type host struct {
 	foundAt    time.Time // of the last Found
 	silent     liveness.SilentServers
 
-	subjects        subjects
-	merges          *merge.Set[*subscription, arrival]
-	protection      merge.Protection
-	hasNews, isFull bool
-	flows           [2]liveness.Doubt // with silences, a liveness.SilenceTimer for each side
-	silences        [2]timer
+	subjects                       subjects
+	merges                         *merge.Set[*subscription, arrival]
+	protection                     merge.Protection
+	hasSubscriptionChanged, isFull bool
+	flows                          [2]liveness.Doubt // with silences, a liveness.SilenceTimer for each side
+	silences                       [2]timer
 }
 
 func (w *world) startHost() {
@@ -72,17 +72,17 @@ func (w *world) startHost() {
 func (h *host) step(e lines.Event) {
 	h.checkProgress()
 	f := &h.facts
-	*f = lines.DriverFacts{HasNews: h.hasNews, IsFull: h.isFull, PausedWait: liveness.Path{}.PausedWait(0)}
+	*f = lines.DriverFacts{HasSubscriptionChanged: h.hasSubscriptionChanged, IsFull: h.isFull, PausedWait: liveness.Path{}.PausedWait(0)}
 	if h.script.has(noPausedWait) {
 		f.PausedWait.Length = 0
 	}
 	f.RecheckWait = lines.RecheckWait(h.own.answers.MinRTT)
 	for _, s := range h.merges.All() {
-		f.HasAlways = f.HasAlways || s.State.Lines == merge.Always
-		f.HasOnDoubt = f.HasOnDoubt || s.State.Lines == merge.OnDoubt && h.script.host != noSecondLine
+		f.NeedsSpareAlways = f.NeedsSpareAlways || s.State.Lines == merge.Always
+		f.NeedsSpareOnDoubt = f.NeedsSpareOnDoubt || s.State.Lines == merge.OnDoubt && h.script.host != noSecondLine
 	}
 	if h.script.has(singleServer) {
-		f.HasOnDoubt = false
+		f.NeedsSpareOnDoubt = false
 	}
 	holder := liveness.Holder{IsLibrary: !h.config.Adopts, HasLiveSubs: h.subjects != 0, HasLocalProxy: h.script.has(noPausedWait)}
 	f.NeedsQueued = holder.NeedsQueued()
@@ -146,7 +146,7 @@ func (h *host) describe(side merge.Side, c *conn) lines.Line {
 }
 
 func (h *host) reportNews() {
-	h.hasNews = true
+	h.hasSubscriptionChanged = true
 	h.driver.tick()
 }
 
@@ -221,14 +221,14 @@ func (h *host) receive(c *conn, a arrival) {
 }
 
 func (h *host) recordFlow(side merge.Side, add func(*liveness.Doubt, time.Time) (time.Duration, bool)) {
-	if silence, ok := add(&h.flows[side], h.now()); ok && (h.facts.HasAlways || h.facts.HasOnDoubt) {
+	if silence, ok := add(&h.flows[side], h.now()); ok && (h.facts.NeedsSpareAlways || h.facts.NeedsSpareOnDoubt) {
 		h.silences[side].set(h.now().Add(silence))
 	}
 }
 
 // compare makes a comparison. subscribed is called after each SUB on the spare line.
 func (h *host) compare(r merge.Round, own liveness.Answers, subscribed func(*subscription)) merge.Summary {
-	h.hasNews, h.isFull, h.wokeAt = false, false, h.elapsed
+	h.hasSubscriptionChanged, h.isFull, h.wokeAt = false, false, h.elapsed
 	answers := [2]liveness.Answers{merge.Own: own}
 	if h.spare != nil {
 		answers[merge.Spare] = h.spare.answers

@@ -172,7 +172,7 @@ func (d *libraryDriver) postCompare(r merge.Round) {
 	d.post(func() {
 		sum := d.compare(r, d.own.answers, func(s *subscription) {
 			s.merged.Sent(merge.Spare, d.now())
-			d.hasNews = true
+			d.hasSubscriptionChanged = true
 		})
 		sum.Protection.IsJoining = !r.IsOwnLost && (r.HasSpare || d.spare == nil && sum.Waiting == 0)
 		d.updateProtection(sum.Protection)

@@ -26,11 +26,11 @@ func (s spareLine) isOpen() bool { return !s.since.IsZero() }
 
 // need has the reasons for which a spare line stays for a while.
 type need struct {
-	falseDoubts liveness.FalseDoubts
-	hasDoubt    bool      // at the last Step
-	hasAlways   bool      // at the last Step
-	doubtedAt   time.Time // the last moment of a doubt; zero when its line is not needed any more
-	alwaysAt    time.Time // the last moment with a subscription with Always
+	falseDoubts  liveness.FalseDoubts
+	hasDoubt     bool      // at the last Step
+	neededAlways bool      // at the last Step
+	doubtedAt    time.Time // the last moment of a doubt; zero when its line is not needed any more
+	alwaysAt     time.Time // the last moment with a subscription with Always
 }
 
 // searchState describes the search from Search until StopSearch.
@@ -67,15 +67,15 @@ func (m *Machine) provideSpare() merge.Scope {
 func (m *Machine) updateScope() merge.Scope {
 	n := &m.need
 	f := &m.facts
-	hasDoubt := f.HasOnDoubt && m.inDoubtOrWake()
+	hasDoubt := f.NeedsSpareOnDoubt && m.inDoubtOrWake()
 	if hasDoubt || n.hasDoubt {
 		n.doubtedAt = m.now
 	}
-	if f.HasAlways || n.hasAlways {
+	if f.NeedsSpareAlways || n.neededAlways {
 		n.alwaysAt = m.now
 	}
 	n.hasDoubt = hasDoubt
-	n.hasAlways = f.HasAlways
+	n.neededAlways = f.NeedsSpareAlways
 	if !hasDoubt && !n.doubtedAt.IsZero() && !m.lingersOrWake(n.doubtedAt) {
 		n.doubtedAt = time.Time{}
 		n.falseDoubts.Add(m.now)
@@ -85,7 +85,7 @@ func (m *Machine) updateScope() merge.Scope {
 		return merge.LeaveScope
 	case !n.doubtedAt.IsZero():
 		return merge.DoubtScope
-	case f.HasAlways, m.lingersOrWake(n.alwaysAt):
+	case f.NeedsSpareAlways, m.lingersOrWake(n.alwaysAt):
 		// The line stays between short subscriptions, so that they do not cost a login each.
 		return merge.AlwaysScope
 	case m.isSearchingForAlways() && !m.dueOrWake(n.alwaysAt.Add(settleTime)):
@@ -124,7 +124,7 @@ func (m *Machine) neededSearch(scope merge.Scope) (r search.Request, isNeeded bo
 	case m.mustMove():
 		return search.Request{Reason: search.ForMove, ShortLived: m.shortLived}, true
 	case scope == merge.DoubtScope:
-		return search.Request{Reason: search.ForDoubt, NeedsSlot: !m.facts.HasAlways}, true
+		return search.Request{Reason: search.ForDoubt, NeedsSlot: !m.facts.NeedsSpareAlways}, true
 	}
 	// Only a driver that adopts has a use for a line without subscriptions. For the others, a short
 	// one is not worth a login.
@@ -197,9 +197,9 @@ type merges struct {
 
 // askEarly sends a PING if a main line is silent for unusually long, or if a decision needs a PONG.
 func (m *Machine) askEarly() {
-	hasAlwaysOnSpare := m.facts.HasAlways && m.spare.isOpen()
+	hasAlwaysOnSpare := m.facts.NeedsSpareAlways && m.spare.isOpen()
 	hasUseForDoubt := [...]bool{
-		merge.Own:   m.facts.HasOnDoubt || hasAlwaysOnSpare,
+		merge.Own:   m.facts.NeedsSpareOnDoubt || hasAlwaysOnSpare,
 		merge.Spare: m.merges.summary.IsSpareMain && m.works(merge.Own),
 	}
 	for _, side := range sides {
@@ -251,7 +251,7 @@ func (m *Machine) compareAt(r merge.Round) time.Time {
 	switch {
 	case r != c.round, m.facts.IsFull, needsNewResult:
 		return m.now
-	case m.facts.HasNews, m.hasAwaitedPong(merge.Own), m.hasAwaitedPong(merge.Spare):
+	case m.facts.HasSubscriptionChanged, m.hasAwaitedPong(merge.Own), m.hasAwaitedPong(merge.Spare):
 		return soon
 	case c.isAwake, r.Scope == merge.LeaveScope, awaitsSpare:
 		at := moment.First(c.summary.DueAt, c.began.Add(merge.Overlap))

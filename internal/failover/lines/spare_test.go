@@ -23,23 +23,23 @@ func TestSpareOutlastsTheLastSubscription(t *testing.T) {
 	d.goStale(connection.CauseHostGone) // this ends the search that has found the spare line
 	d.send(Event{Kind: Alive})
 	d.wait(time.Minute)
-	d.HasAlways = false
+	d.NeedsSpareAlways = false
 	d.tick()
 	d.wantAfter(settleTime, CloseSpare)
 }
 
 func TestSearchOutlastsTheLastSubscription(t *testing.T) {
 	d := connect(t, adopting)
-	d.HasAlways = true
+	d.NeedsSpareAlways = true
 	d.tick()
-	d.HasAlways = false
+	d.NeedsSpareAlways = false
 	d.tick()
 	d.wantAfter(settleTime, StopSearch)
 }
 
 func TestFalseDoubtsDelayTheNextLogin(t *testing.T) {
 	d := connect(t, adopting)
-	d.HasOnDoubt = true
+	d.NeedsSpareOnDoubt = true
 	for _, factor := range []time.Duration{1, 1, 2, 4, 4} {
 		d.wait(time.Second)
 		d.delayPong()
@@ -56,7 +56,7 @@ func TestStaleLineSharesSubscriptionsOnlyWithAPeer(t *testing.T) {
 	stranger := Server{ServerID: serverB.ServerID}
 	for server, want := range map[Server]merge.Scope{serverB: merge.DoubtScope, stranger: merge.NoScope} {
 		d := connect(t, adopting)
-		d.HasOnDoubt = true
+		d.NeedsSpareOnDoubt = true
 		d.goStale(connection.CauseFrozen)
 		d.find(server)
 		wantEqual(t, "scope", d.want(Compare).Round.Scope, want)
@@ -65,7 +65,7 @@ func TestStaleLineSharesSubscriptionsOnlyWithAPeer(t *testing.T) {
 
 func TestLossRestartsASlowSearch(t *testing.T) {
 	d := connect(t, adopting)
-	d.HasAlways = true
+	d.NeedsSpareAlways = true
 	d.tick()
 	d.end()
 	d.want(StopSearch)
@@ -115,7 +115,7 @@ func TestUnusualSilenceCausesAPingAndThenADoubt(t *testing.T) {
 	d.tick()
 	d.wantNo(AwaitSilence) // no subscription has a use for a doubt
 
-	d.HasOnDoubt = true
+	d.NeedsSpareOnDoubt = true
 	d.tick()
 	wantEqual(t, "silence", d.want(AwaitSilence).At.Sub(d.now), 40*ms)
 	d.wait(40 * ms)

@@ -35,8 +35,8 @@ func (m *Machine) endStale() {
 	awaitsComparison := m.cfg.Adopts && m.merges.isRunning
 	// If the line counted as alive, the held messages would go to a dead server.
 	hidesDeadServer := r != nil && r.IsBalanced && m.facts.HasOnlyOldData
-	isOnlyFlow := r != nil && r.IsBalanced && m.hasOnlyFlow()
-	isRecovering := m.facts.IsRecovering && !hidesDeadServer && !isOnlyFlow
+	acksProveNothing := r != nil && r.IsBalanced && m.isOnlyAcknowledged()
+	isRecovering := m.facts.IsRecovering && !hidesDeadServer && !acksProveNothing
 	if isRecovering || m.facts.IsEnding || awaitsComparison {
 		return
 	}
@@ -107,13 +107,13 @@ func (m *Machine) updateReplacement() {
 	}
 	m.own.replacement.New = answer.server.ServerID
 	m.own.replacement.IsOrphaned = m.facts.IsOrphaned
-	m.own.replacement.IsBalanced = m.isBalanced(m.own.replacement)
+	m.own.replacement.IsBalanced = m.balancerMayHaveChosen(m.own.replacement)
 }
 
-// isBalanced reports whether a load balancer may have chosen the new server after an outage of our
+// balancerMayHaveChosen reports whether a load balancer may have chosen the new server after an outage of our
 // own network. A recheck cannot choose its server there, so only the stale line can show whether the
 // old one runs. An early answer rules that outage out, and a dead server is then left at once.
-func (m *Machine) isBalanced(r *liveness.Replacement) bool {
+func (m *Machine) balancerMayHaveChosen(r *liveness.Replacement) bool {
 	isCluster := m.facts.Lines[merge.Own].Server.Cluster != ""
 	sharesAddress := r.New.Address == r.Old.Address || m.own.recheck.reachedOther
 	isCut := r.Loss.Cause == connection.CauseHostGone
@@ -121,9 +121,9 @@ func (m *Machine) isBalanced(r *liveness.Replacement) bool {
 	return isCluster && sharesAddress && isCut && isLate && !r.Old.IsSame(r.New)
 }
 
-// hasOnlyFlow reports whether the stale line has brought no data, and has no backlog to upload. A
+// isOnlyAcknowledged reports whether the stale line has brought no data, and has no backlog to upload. A
 // balancer acknowledges a steady flow also for a dead server, so that must not prolong the wait.
-func (m *Machine) hasOnlyFlow() bool {
+func (m *Machine) isOnlyAcknowledged() bool {
 	tcp := m.facts.TCP
 	hasNoData := tcp.Known && tcp.SinceData > m.now.Sub(m.outage.loss.At) && !m.facts.HasUnreadData
 	return hasNoData && tcp.Unsent == 0
@@ -385,7 +385,7 @@ func pauseOf(f *DriverFacts, own Server, staleFor time.Duration) pause {
 	p := pause{isAwaited: wait.IsSet && staleFor < wait.Length}
 	// The address may be a load balancer, where only the next attempt reaches a working server.
 	isSingle := own.Cluster == ""
-	wantsSpare := !isSingle && (f.HasAlways || f.HasOnDoubt)
+	wantsSpare := !isSingle && (f.NeedsSpareAlways || f.NeedsSpareOnDoubt)
 	switch {
 	case p.isAwaited && !wantsSpare: // the driver would not use that server yet
 		p.pace = search.OneAtATime
