@@ -181,7 +181,7 @@ func TestUnseenStreamsLeaveALossCertain(t *testing.T) {
 	if o := NewSurvey(s, nil).Overview("", 1); o.Status != Critical || !strings.Contains(fmt.Sprint(o.Unseen), "(forbidden)") {
 		t.Errorf("%+v, not seen: %q", o.Findings, o.Unseen)
 	}
-	if a := NewAnswer("invoices", s.CopyForAnswers(), nil); a.Status != Unknown { // a stream may store them
+	if a := NewSearchResult("invoices", s.CopyForSearches(), nil); a.Status != Unknown { // a stream may store them
 		t.Error(a.Text())
 	}
 }

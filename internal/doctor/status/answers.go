@@ -24,13 +24,13 @@ type answerer struct {
 }
 
 // answer diagnoses subject. The answer has IsBusy if it is not the subject's turn within maxAnswerWait.
-func (a *answerer) answer(ctx context.Context, subject string, v *view) *doctor.Answer {
+func (a *answerer) answer(ctx context.Context, subject string, v *view) *doctor.SearchResult {
 	turn, cancel := context.WithTimeout(ctx, maxAnswerWait)
 	defer cancel()
 	select {
 	case a.slot <- struct{}{}:
 	case <-turn.Done():
-		busy := doctor.UncheckedAnswer(v.snapshot.At, subject, "not checked yet: the page pauses after each search", "the page tries again by itself; a script must repeat its request")
+		busy := doctor.UncheckedSearchResult(v.snapshot.At, subject, "not checked yet: the page pauses after each search", "the page tries again by itself; a script must repeat its request")
 		busy.IsBusy = true
 		return busy
 	}
@@ -39,8 +39,8 @@ func (a *answerer) answer(ctx context.Context, subject string, v *view) *doctor.
 	if v.withAccounts == nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), accountsTimeout) // other requests use the result, too
 		defer cancel()
-		v.withAccounts = v.snapshot.CopyForAnswers()
+		v.withAccounts = v.snapshot.CopyForSearches()
 		a.addAccounts(ctx, v.withAccounts)
 	}
-	return doctor.NewAnswer(subject, v.withAccounts, v.previous)
+	return doctor.NewSearchResult(subject, v.withAccounts, v.previous)
 }
