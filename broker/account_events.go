@@ -25,8 +25,8 @@ const maxQueuedEvents = 1 << 12
 
 // publish queues an event in e, for the subscribers in an account. All calls for e should name the same account. It calls
 // create only if the event has subscribers. If create returns nil, there is no event.
-func (a *accounts) publish(e *accountEvents, routes *accountState, subject string, create func() []byte) {
-	if !routes.HasSubscribers(subject) && len(a.linksOf(routes, []byte(subject), nil)) == 0 {
+func (a *accounts) publish(e *accountEvents, account *accountState, subject string, create func() []byte) {
+	if !account.HasSubscribers(subject) && len(a.linksOf(account, []byte(subject), nil)) == 0 {
 		return // the subject has no subscriber in the account, and no other account imports it
 	}
 	text := create()
@@ -42,7 +42,7 @@ func (a *accounts) publish(e *accountEvents, routes *accountState, subject strin
 		e.running = make(chan struct{})
 		// The broker owns this goroutine. It ends when the queue is empty, and Shutdown
 		// waits for it.
-		a.spawn(func() { e.run(a.connect(routes.name, func() {})) })
+		a.spawn(func() { e.run(a.connect(account.name, func() {})) })
 	}
 }
 

@@ -217,7 +217,7 @@ func (a *accounts) setExpired(name string, expired bool) {
 	} else {
 		a.found.expired.Delete(name)
 	}
-	a.table(name).Invalidate() // cached routes have the links for replies
+	a.findOrCreate(name).Invalidate() // cached routes have the links for replies
 }
 
 func (a loadedAccount) stopTimer() {

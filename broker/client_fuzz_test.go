@@ -116,4 +116,4 @@ func addScripts(f *testing.F) {
 }
 
 // countSubs returns the number of subscriptions in the global account.
-func countSubs(b *Broker) int { return b.accounts.table(GlobalAccount).Counts().Subs }
+func countSubs(b *Broker) int { return b.accounts.findOrCreate(GlobalAccount).Counts().Subs }

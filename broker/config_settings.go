@@ -87,7 +87,7 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 	if u != nil && u.AccountLimits != (Limits{}) {
 		accountLimits = u.AccountLimits
 	}
-	id.account = accounts.table(account)
+	id.account = accounts.findOrCreate(account)
 	id.Table, id.MaxSubTokens = id.account.Table, s.cfg.MaxSubTokens
 	// An AccountFinder's rules come from accounts.load. Those of a slow login could replace newer ones.
 	if _, finds := s.cfg.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {

@@ -28,7 +28,7 @@ func (b *bridgeLog) report(ls *leaves) {
 	b.logged = present
 }
 
-func findBridges(remotes []*leaf) map[bridge]bool {
+func findBridges(remotes []*hubDialer) map[bridge]bool {
 	type end struct {
 		hub     string
 		account *accountState

@@ -46,10 +46,10 @@ func (lc *leafConn) describeLeafConn() *monitor.Conn {
 func (lc *leafConn) reportConnected() {
 	ls := lc.leaves
 	ls.mu.Lock()
-	lc.leaf.hub.Store(lc)
+	lc.dialer.hub.Store(lc)
 	lc.isCutOff.Store(false)
 	ls.mu.Unlock()
-	earlierProblem := lc.leaf.problem.Swap(nil)
+	earlierProblem := lc.dialer.problem.Swap(nil)
 	if earlierProblem != nil { // every log that has the failure must have its end, too
 		ls.log.Warn("reached the hub again", lc.logAttrs()...)
 	} else {
@@ -76,7 +76,7 @@ func (lc *leafConn) reportClosed(reason closing.Reason, cause error) {
 	if lc.isLeafNode {
 		ls.removeLeafNodeLocked(lc)
 	} else {
-		lc.leaf.hub.Store(nil)
+		lc.dialer.hub.Store(nil)
 	}
 	ls.closed.add(lc.Traffic(), reason)
 	ls.mu.Unlock()
@@ -100,7 +100,7 @@ func (lc *leafConn) describeClosed(reason closing.Reason) *monitor.Conn {
 }
 
 func (lc *leafConn) logLostHub(cause error) {
-	lc.leaf.setProblem(lc.addr, cause)
+	lc.dialer.setProblem(lc.addr, cause)
 	lc.leaves.log.Warn("lost the hub", append(lc.logAttrs(), "error", cause)...)
 }
 
@@ -108,9 +108,9 @@ func (lc *leafConn) publishDisconnect(record *monitor.Conn) {
 	lc.leaves.system.publishAccountEvent(lc.account.name, "DISCONNECT", func() *monitor.Conn { return record })
 }
 
-func (l *leaf) setProblem(address hubAddress, cause error) {
+func (d *hubDialer) setProblem(address hubAddress, cause error) {
 	problem := address.url.Host + ": " + cause.Error()
-	l.problem.Store(&problem)
+	d.problem.Store(&problem)
 }
 
 // leafTotals are counters for connections to hubs and leaf nodes.

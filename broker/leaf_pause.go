@@ -69,7 +69,7 @@ func (lc *leafConn) hasDataAfter(silentSince time.Time) bool {
 // isOnlyHub reports whether the peer is a hub, and the account has no other peer. Only then may the broker keep a connection
 // without evidence of a pause: another peer's members of a queue group would get only a share of the messages.
 func (lc *leafConn) isOnlyHub() bool {
-	isConnectedHub := !lc.isLeafNode && lc.leaf.hub.Load() == lc
+	isConnectedHub := !lc.isLeafNode && lc.dialer.hub.Load() == lc
 	isOtherPeer := func(other *leafConn) bool { return other != lc && other.account == lc.account }
 	return isConnectedHub && !slices.ContainsFunc(lc.leaves.conns(), isOtherPeer)
 }

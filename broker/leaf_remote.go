@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// leaf keeps the broker connected to the hub of one LeafRemote.
-type leaf struct {
+// hubDialer keeps the broker connected to the hub of one LeafRemote.
+type hubDialer struct {
 	// Fixed after construction.
 	leaves     *leaves
 	configured []hubAddress
@@ -22,7 +22,7 @@ type leaf struct {
 	// hub is the current connection. It is nil until both sides have each other's subscriptions. It changes
 	// under leaves.mu, so that monitoring counts a connection either as open or as closed.
 	hub     atomic.Pointer[leafConn]
-	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
+	problem atomic.Pointer[string] // the last failure; nil while it is connected
 	// announced has the other servers of the hub's cluster.
 	announced atomic.Pointer[[]hubAddress]
 	// needsTLS applies to all addresses. As in nats-server, it is set by a wss URL, or by the first TLS handshake.
@@ -30,71 +30,71 @@ type leaf struct {
 }
 
 const (
-	// When all addresses have failed, the leaf waits before it tries them again: for about
+	// When all addresses have failed, the dialer waits before it tries them again: for about
 	// leafRetryFirst, and twice as long after each further round, up to leafRetryLast.
 	leafRetryFirst = 100 * time.Millisecond
 	leafRetryLast  = time.Second
-	// maxAnnounced limits the addresses that the leaf learns from the hub.
+	// maxAnnounced limits the addresses that the dialer learns from the hub.
 	maxAnnounced = 64
 	// maxLoggedFailures limits the different failures that are logged between two connections.
 	maxLoggedFailures = 100
 )
 
-// update starts and stops leaves, so that there is one for each remote. Only Start and Reload call it.
+// update starts and stops dialers, so that there is one for each remote. Only Start and Reload call it.
 func (ls *leaves) update(remotes []LeafRemote) {
-	next := make([]*leaf, len(remotes))
-	for _, l := range ls.allRemotes() {
-		i := slices.IndexFunc(remotes, func(r LeafRemote) bool { return r.sameSettings(l.remote.Load()) })
-		if i >= 0 && l.keepsLogin(&remotes[i]) {
-			l.remote.Store(&remotes[i])
-			next[i] = l
+	next := make([]*hubDialer, len(remotes))
+	for _, d := range ls.allRemotes() {
+		i := slices.IndexFunc(remotes, func(r LeafRemote) bool { return r.sameSettings(d.remote.Load()) })
+		if i >= 0 && d.keepsLogin(&remotes[i]) {
+			d.remote.Store(&remotes[i])
+			next[i] = d
 			continue
 		}
-		l.stop()
-		<-l.done // two connections to the same hub would be a loop
+		d.stop()
+		<-d.done // two connections to the same hub would be a loop
 	}
 	for i := range remotes {
 		if next[i] == nil {
-			next[i] = ls.startLeaf(&remotes[i])
+			next[i] = ls.startDialer(&remotes[i])
 		}
 	}
 	ls.remotes.Store(&next)
 }
 
 // keepsLogin reports whether remote gives the login of the current connection. It also returns true if
-// there is no connection, or if remote.Login fails: the leaf could not connect again.
-func (l *leaf) keepsLogin(remote *LeafRemote) bool {
-	lc := l.hub.Load()
+// there is no connection, or if remote.Login fails: the dialer could not connect again.
+func (d *hubDialer) keepsLogin(remote *LeafRemote) bool {
+	lc := d.hub.Load()
 	if lc == nil {
 		return true
 	}
-	login, err := remote.login(l.leaves.lifetime, lc.addr.url.User, lc.info.Nonce)
+	login, err := remote.login(d.leaves.lifetime, lc.addr.url.User, lc.info.Nonce)
 	return err != nil || login == lc.sentLogin
 }
 
-// startLeaf must be called while ls.remotes has the leaves from before the reload.
-func (ls *leaves) startLeaf(remote *LeafRemote) *leaf {
+// startDialer must be called while ls.remotes has the dialers from before the reload.
+func (ls *leaves) startDialer(remote *LeafRemote) *hubDialer {
 	ctx, stop := context.WithCancel(ls.lifetime)
-	l := &leaf{leaves: ls, stop: stop, done: make(chan struct{})}
-	l.remote.Store(remote)
-	l.configured, _ = remote.addresses() // the configuration was checked
-	l.needsTLS.Store(l.hasWSS() || slices.ContainsFunc(ls.allRemotes(), l.inheritsTLSFrom))
+	d := &hubDialer{leaves: ls, stop: stop, done: make(chan struct{})}
+	d.remote.Store(remote)
+	d.configured, _ = remote.addresses() // the configuration was checked
+	d.needsTLS.Store(d.hasWSS() || slices.ContainsFunc(ls.allRemotes(), d.inheritsTLSFrom))
 	// This goroutine ends with ctx. Shutdown and leaves.update wait for it.
 	ls.running.Go(func() {
-		defer close(l.done)
-		l.run(ctx)
+		defer close(d.done)
+		d.run(ctx)
 	})
-	return l
+	return d
 }
 
 // run connects to one address after the other, until ctx is done.
-func (l *leaf) run(ctx context.Context) {
-	address, failures, retry := l.configured[0], 0, leafRetryFirst
+func (d *hubDialer) run(ctx context.Context) {
+	address, failures, retry := d.configured[0], 0, leafRetryFirst
 	logged := make(map[string]bool) // the kinds of failure since the last connection
 	var next nextHub
 	defer next.closeConn()
 	for ctx.Err() == nil {
-		lc, err := l.connect(ctx, address, next.conn)
+		lc, err := d.connect(ctx, address, next.conn)
 		next = nextHub{}
 		if err == nil {
 			err = lc.serve(ctx)
@@ -106,14 +106,14 @@ func (l *leaf) run(ctx context.Context) {
 				failures, retry = -1, leafRetryFirst
 			}
 		} else if ctx.Err() == nil {
-			err = l.explainTLS(address, err)
-			l.setProblem(address, err)
+			err = d.explainTLS(address, err)
+			d.setProblem(address, err)
 			if kind := failureKind(address, err); !logged[kind] && len(logged) < maxLoggedFailures {
 				logged[kind] = true
-				l.leaves.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
+				d.leaves.log.Warn("cannot connect to the hub", "account", d.remote.Load().account(), "hub", address.url.Host, "error", err)
 			}
 		}
-		all := slices.Concat(l.configured, l.announcedHubs())
+		all := slices.Concat(d.configured, d.announcedHubs())
 		address = address.next(all)
 		if lc != nil && address.url.Host == lc.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
 			address = address.next(all)
@@ -143,7 +143,7 @@ func failureKind(address hubAddress, err error) string {
 
 // learn records the servers of the hub's cluster. They get the login of the address from.
 // With WebSocket, they keep its scheme and path.
-func (l *leaf) learn(info *hubInfo, from hubAddress) {
+func (d *hubDialer) learn(info *hubInfo, from hubAddress) {
 	hosts := info.LeafURLs
 	if from.isWebSocket() {
 		hosts = info.WebSocketURLs
@@ -154,7 +154,7 @@ func (l *leaf) learn(info *hubInfo, from hubAddress) {
 	var announced []hubAddress
 	for _, host := range hosts[:min(len(hosts), maxAnnounced)] {
 		name, _, err := net.SplitHostPort(host)
-		if err != nil || slices.ContainsFunc(slices.Concat(l.configured, announced), func(a hubAddress) bool { return a.url.Host == host }) {
+		if err != nil || slices.ContainsFunc(slices.Concat(d.configured, announced), func(a hubAddress) bool { return a.url.Host == host }) {
 			continue
 		}
 		u := *from.url
@@ -164,11 +164,11 @@ func (l *leaf) learn(info *hubInfo, from hubAddress) {
 		}
 		announced = append(announced, hubAddress{&u, name})
 	}
-	l.announced.Store(&announced)
+	d.announced.Store(&announced)
 }
 
-func (l *leaf) announcedHubs() []hubAddress {
-	if list := l.announced.Load(); list != nil {
+func (d *hubDialer) announcedHubs() []hubAddress {
+	if list := d.announced.Load(); list != nil {
 		return *list
 	}
 	return nil

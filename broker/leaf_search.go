@@ -128,9 +128,9 @@ func (h *hubSearch) findHub(early <-chan hubAttempt) {
 }
 
 func (h *hubSearch) addresses() []hubAddress {
-	l, old := h.old.leaf, h.old.addr
+	d, old := h.old.dialer, h.old.addr
 	isAlias := func(a hubAddress) bool { return a.url.Host == h.old.remote && !a.equal(old) } // old was reached by its name
-	all := slices.DeleteFunc(slices.Concat(l.configured, l.announcedHubs()), isAlias)
+	all := slices.DeleteFunc(slices.Concat(d.configured, d.announcedHubs()), isAlias)
 	if !slices.ContainsFunc(all, old.equal) { // the cluster has stopped announcing it
 		all = append(all, old)
 	}
@@ -139,7 +139,7 @@ func (h *hubSearch) addresses() []hubAddress {
 
 func (h *hubSearch) try(address hubAddress) hubAttempt {
 	now := time.Now()
-	conn, err := dialHubHost(h.ctx, h.old.leaf.remote.Load(), address)
+	conn, err := dialHubHost(h.ctx, h.old.dialer.remote.Load(), address)
 	if err != nil {
 		return hubUnreachable
 	}
@@ -162,7 +162,7 @@ func (h *hubSearch) dialOldHost(timeout time.Duration) (net.Conn, error) {
 
 // open sends conn to found after its INFO, or closes it.
 func (h *hubSearch) open(address hubAddress, conn net.Conn, dialedAt time.Time) hubAttempt {
-	s, err := openHub(h.ctx, h.old.leaf.dialSettings(), address, conn, dialedAt)
+	s, err := openHub(h.ctx, h.old.dialer.dialSettings(), address, conn, dialedAt)
 	if err != nil {
 		return hubSilent
 	}
