@@ -14,6 +14,37 @@ import (
 	"vigil/broker/internal/transport"
 )
 
+// TLS configures TLS for clients.
+type TLS struct {
+	// Config has the broker's certificates. If clients need certificates, too, it also
+	// has ClientCAs and ClientAuth. If MinVersion is not set, it is TLS 1.2.
+	Config *tls.Config
+	// Timeout limits the duration of a client's handshake. The default is 2 s.
+	Timeout time.Duration
+	// AllowPlain also accepts clients without TLS. Config may then be empty: the broker only announces
+	// TLS, for a load balancer that ends it.
+	AllowPlain bool
+	// HandshakeFirst makes the broker wait for the TLS handshake before it sends INFO. So
+	// nothing is sent in plain text. Clients must support that: in nats.go, set the
+	// option TLSHandshakeFirst.
+	HandshakeFirst bool
+	// InfoAfter is for use with HandshakeFirst. It also lets clients connect that wait
+	// for INFO: if a client has not begun its handshake after this time, the broker sends
+	// INFO in plain text. If InfoAfter is 0, the broker always waits for the handshake.
+	InfoAfter time.Duration
+	// MapUsers logs clients in by their certificates. The broker compares the names of
+	// Config.Users with the certificate's e-mail addresses, then with its DNS names, its
+	// URIs and its subject. The first match is the client's user. Config.ClientAuth must
+	// require a verified certificate.
+	MapUsers bool
+	// PinnedCerts, if not empty, are the only accepted client certificates. Each is the
+	// SHA-256 hash, in hex, of the certificate's DER-encoded SubjectPublicKeyInfo.
+	PinnedCerts []string
+	// MaxRate limits the number of new handshakes per second. Above it, the broker closes
+	// new connections. 0 means no limit.
+	MaxRate int
+}
+
 // defaultTLSTimeout is the default of TLS.Timeout.
 const defaultTLSTimeout = 2 * time.Second
 

@@ -69,13 +69,6 @@ func (u *User) expiry() (at time.Time, text string) {
 	return u.Expires, closing.TextUserExpired
 }
 
-// GlobalAccount is the account of users whose Account is "". If a broker has no users,
-// all clients are in it.
-const GlobalAccount = "$G"
-
-// DefaultSystemAccount is the default of Config.SystemAccount.
-const DefaultSystemAccount = "$SYS"
-
 // Types of connections, with nats-server's names.
 const (
 	TypeStandard  = "STANDARD"
@@ -83,64 +76,6 @@ const (
 	TypeLeafNode  = "LEAFNODE"
 	typeInProcess = "IN_PROCESS"
 )
-
-// Account sets the limits, imports and mappings of an account. Accounts that are not in Config.Accounts
-// have none.
-type Account struct {
-	Name string
-	// Limits apply to each connection of the account's users. MaxConnections limits the
-	// connections of all its users together.
-	Limits Limits
-	// Rules are the account's imports and mappings. Nil means that it has none.
-	Rules *AccountRules
-}
-
-// AccountRules define where the messages of an account go.
-type AccountRules struct {
-	// Imports connect the account to others. Without them, no message passes between accounts.
-	Imports []Import
-	// Mappings change the subjects of the messages that the account's clients publish. For each
-	// message, the first matching one is used; those without wildcards come first.
-	Mappings []Mapping
-}
-
-// Mapping changes a subject to which clients publish.
-type Mapping struct {
-	// Subject is the subject to change. It may have wildcards.
-	Subject string
-	// To has the new subjects, each for a part of the messages. The other messages keep their
-	// subject. But if Subject itself is in To, they are dropped, for example to test how programs
-	// handle lost messages.
-	To []MappedTo
-}
-
-// MappedTo is a new subject of a [Mapping].
-type MappedTo struct {
-	Subject string // $1 stands for the first wildcard * of Mapping.Subject
-	Percent int    // the share of the messages that get this subject, up to 100
-}
-
-// Import makes a subject of another account available.
-type Import struct {
-	// Account is the other account, and Subject the subject there. It may have wildcards.
-	Account, Subject string
-	// To is the subject in the importing account. "" is the same as Subject. $1 stands for the
-	// first wildcard * of Subject: with the Subject orders.*.new and To new.$1, a message to
-	// orders.eu.new arrives as new.eu.
-	To string
-	// Service is set if the importing account sends requests: what its clients publish to To is
-	// delivered in the other account, and the replies come back. Otherwise, the importing account
-	// receives what is published to Subject in the other account.
-	Service bool
-	// Share gives the service details of the client that sends a request, such as its address and
-	// user name. Otherwise, the service gets only the client's account and round-trip time.
-	Share bool
-	// Replies has the other account's settings for the service.
-	Replies Replies
-	// Problem, if set, is why the import has no effect. The broker logs it. A [Login] sets it, for
-	// example if the other account does not export the subject.
-	Problem string
-}
 
 // Limits apply in addition to the broker's own limits: the lowest value counts. 0 means
 // no limit.
@@ -371,35 +306,4 @@ const hidden = "[REDACTED]"
 func sameSecret(a, b string) bool {
 	x, y := sha256.Sum256([]byte(a)), sha256.Sum256([]byte(b))
 	return subtle.ConstantTimeCompare(x[:], y[:]) == 1
-}
-
-// TLS configures TLS for clients.
-type TLS struct {
-	// Config has the broker's certificates. If clients need certificates, too, it also
-	// has ClientCAs and ClientAuth. If MinVersion is not set, it is TLS 1.2.
-	Config *tls.Config
-	// Timeout limits the duration of a client's handshake. The default is 2 s.
-	Timeout time.Duration
-	// AllowPlain also accepts clients without TLS. Config may then be empty: the broker only announces
-	// TLS, for a load balancer that ends it.
-	AllowPlain bool
-	// HandshakeFirst makes the broker wait for the TLS handshake before it sends INFO. So
-	// nothing is sent in plain text. Clients must support that: in nats.go, set the
-	// option TLSHandshakeFirst.
-	HandshakeFirst bool
-	// InfoAfter is for use with HandshakeFirst. It also lets clients connect that wait
-	// for INFO: if a client has not begun its handshake after this time, the broker sends
-	// INFO in plain text. If InfoAfter is 0, the broker always waits for the handshake.
-	InfoAfter time.Duration
-	// MapUsers logs clients in by their certificates. The broker compares the names of
-	// Config.Users with the certificate's e-mail addresses, then with its DNS names, its
-	// URIs and its subject. The first match is the client's user. Config.ClientAuth must
-	// require a verified certificate.
-	MapUsers bool
-	// PinnedCerts, if not empty, are the only accepted client certificates. Each is the
-	// SHA-256 hash, in hex, of the certificate's DER-encoded SubjectPublicKeyInfo.
-	PinnedCerts []string
-	// MaxRate limits the number of new handshakes per second. Above it, the broker closes
-	// new connections. 0 means no limit.
-	MaxRate int
 }
