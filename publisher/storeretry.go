@@ -10,6 +10,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/base/fifo"
+	"vigil/internal/base/wait"
 	"vigil/internal/client"
 	"vigil/internal/protocol/jsapi"
 )
@@ -238,5 +239,5 @@ func (q *storeQueue) sendWaiting(r *retry) {
 	if r.hasOthers {
 		q.cursor, q.window = q.list.first, minWindow
 	}
-	signal(q.wake)
+	wait.Signal(q.wake)
 }

@@ -12,6 +12,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/internal/base/typo"
 )
 
 // key is a key that nats-server knows. This broker supports it if read is set.
@@ -183,7 +184,7 @@ func (k keys) suggest(unknown string) string {
 	var names []string
 	for i := range k {
 		for n, name := range strings.Fields(k[i].names) {
-			if len(unknown) > 3 && isTypo(strings.ToLower(unknown), name) {
+			if len(unknown) > 3 && typo.Distance(strings.ToLower(unknown), name) <= 1 {
 				return "did you mean " + name + "?"
 			}
 			if n == 0 && k[i].read != nil {
@@ -192,21 +193,6 @@ func (k keys) suggest(unknown string) string {
 		}
 	}
 	return "want one of " + strings.Join(names, ", ")
-}
-
-// isTypo reports whether two names differ only by one letter that is missing, added or wrong, or by two
-// adjacent letters that are swapped.
-func isTypo(a, b string) bool {
-	// Compare what is left between the common beginning and the common end.
-	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	for len(a) > 0 && len(b) > 0 && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
-	}
-	oneLetter := len(a) <= 1 && len(b) <= 1
-	swapped := len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
-	return oneLetter || swapped
 }
 
 // The following methods return a value as a Go type, and report an error if it has another type.

@@ -1,4 +1,4 @@
-// Package wait has a sleep that a context can end.
+// Package wait has a sleep that a context can end, and wakes goroutines that wait for a timer or a channel.
 package wait
 
 import (
@@ -22,5 +22,13 @@ func SetTimer(t *time.Timer, at time.Time) {
 		t.Stop()
 	} else {
 		t.Reset(time.Until(at))
+	}
+}
+
+// Signal puts a token into ch, which has a buffer of one. If there is a token already, it does nothing.
+func Signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
 	}
 }

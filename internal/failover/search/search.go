@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"vigil/internal/base/wait"
 )
 
 // Callbacks has the parts of a search that differ between the clients, the guard and the proxy. C is a connection.
@@ -247,11 +249,11 @@ func (r *round[C]) reportSilence(ctx context.Context, a *attempt, silence time.D
 // is repeated sooner.
 func (r *round[C]) watch(ctx context.Context, a *attempt) {
 	first := min(a.timeouts.late, maxWaitLater)
-	sleep(ctx, first+r.caller.LinkTime)
+	_ = wait.For(ctx, first+r.caller.LinkTime)
 	if a.isConnected.Load() {
-		sleep(ctx, a.timeouts.late-first)
+		_ = wait.For(ctx, a.timeouts.late-first)
 		for ctx.Err() == nil && !r.allowsAnother(a) {
-			sleep(ctx, ParallelDelay)
+			_ = wait.For(ctx, ParallelDelay)
 		}
 	}
 	if ctx.Err() == nil {
@@ -409,10 +411,3 @@ func (l *loginSlots) acquire(ctx context.Context) bool {
 }
 
 func (l *loginSlots) release() { l.used.Add(-1) }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}

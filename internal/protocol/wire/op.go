@@ -2,6 +2,8 @@ package wire
 
 //vigil:pure
 
+import "bytes"
+
 // Kind is the type of an operation.
 type Kind uint8
 
@@ -78,6 +80,11 @@ type Op struct {
 
 // Header returns the header block of a message. It is empty if there are no headers.
 func (o *Op) Header() []byte { return o.Content[:o.HeaderLen] }
+
+// HasNoRespondersStatus reports whether the header of a message has the status 503. It ignores the payload.
+func (o *Op) HasNoRespondersStatus() bool {
+	return o.HeaderLen > 0 && bytes.HasPrefix(o.Header(), []byte(headerVersion+" 503"))
+}
 
 // Payload returns the payload of a message, without headers and the final CRLF.
 func (o *Op) Payload() []byte { return o.Content[o.HeaderLen : len(o.Content)-2] }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 
+	"vigil/internal/base/wait"
 	"vigil/internal/protocol/wire"
 )
 
@@ -69,9 +70,9 @@ func (c *publisherConn) readLoop() error {
 		}
 		switch op.Kind {
 		case wire.Ping:
-			signal(c.pinged)
+			wait.Signal(c.pinged)
 		case wire.Pong:
-			signal(c.ponged)
+			wait.Signal(c.ponged)
 		case wire.Err:
 			return fmt.Errorf("the broker sent %s", op.Arg)
 		}
@@ -105,12 +106,4 @@ func (c *publisherConn) hasEnded() bool {
 func (c *publisherConn) close() {
 	_ = c.conn.Close()
 	c.loops.Wait()
-}
-
-// signal adds an element to c, unless c is full.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

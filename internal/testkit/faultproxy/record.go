@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/internal/base/moment"
 	"vigil/internal/protocol/kitreport"
 	"vigil/internal/protocol/subject"
 	"vigil/internal/protocol/wire"
@@ -257,20 +258,12 @@ func (r *record) forgetEarlierLoss() {
 func (r *record) noticed() bool { return !r.detectedAt().IsZero() }
 
 // detectedAt is like noticedAt, but also counts the broker's 'Stale Connection'.
-func (r *record) detectedAt() time.Time { return earliest(r.noticedAt(), r.staleAt) }
+func (r *record) detectedAt() time.Time { return moment.First(r.noticedAt(), r.staleAt) }
 
 // noticedAt returns when the client reported the connection as stale, closed it or made another one.
 // It returns the zero time if the client has done none of these.
-func (r *record) noticedAt() time.Time { return earliest(r.foundStale, r.moved, r.clientClosed) }
-
-// earliest returns the earliest time that is not zero, or the zero time.
-func earliest(times ...time.Time) (first time.Time) {
-	for _, t := range times {
-		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
-			first = t
-		}
-	}
-	return first
+func (r *record) noticedAt() time.Time {
+	return moment.First(moment.First(r.foundStale, r.moved), r.clientClosed)
 }
 
 // readyAt returns when the connection had finished its handshake, and had those of its subscriptions that

@@ -3,7 +3,6 @@ package engine
 import (
 	"crypto/rand"
 	"fmt"
-	"strings"
 	"time"
 
 	"vigil/broker/internal/service"
@@ -12,7 +11,6 @@ import (
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/output"
 	"vigil/broker/jetstream/internal/tasks"
-	"vigil/internal/protocol/wire"
 )
 
 // environment has what all parts of one engine use: the time, the meter, the scheduler, the output and the log. It has
@@ -72,10 +70,6 @@ func (e *environment) domainPrefix() string { return "$JS." + e.domain + ".API."
 // noResponders sends the status 503, which the broker sends for a subject without subscriptions. Clients expect it when a
 // consumer does not exist.
 func (e *environment) noResponders(reply []byte) { e.out.Status(reply, "503", "") }
-
-func isNoResponders(op *wire.Op) bool {
-	return op.HeaderLen > 0 && strings.HasPrefix(string(op.Header()), "NATS/1.0 503")
-}
 
 // dropWarner returns a function for out.Dropped. It logs at most one warning in 10 s.
 func (e *environment) dropWarner() func(target []byte, cause string) {

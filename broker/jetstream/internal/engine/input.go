@@ -50,7 +50,7 @@ func (e *Engine) subscribeAPI() {
 // handleFlowControl handles an answer to flow control. Its subject is $JS.FC.<stream>.<consumer>.<number>.
 func (e *Engine) handleFlowControl(op *wire.Op) {
 	names := strings.SplitN(strings.TrimPrefix(string(op.Subject), "$JS.FC."), ".", 3)
-	if len(names) < 2 || isNoResponders(op) {
+	if len(names) < 2 || op.HasNoRespondersStatus() {
 		return
 	}
 	e.scheduler.QueueOf(names[0]).HandleInTurn(op, func(op *wire.Op) {
@@ -90,7 +90,7 @@ func (e *Engine) applyAck(s *stream, a *consumer.AckSubject, op *wire.Op) {
 		c = s.consumers.byName[string(a.Consumer)]
 	}
 	switch {
-	case c != nil && isNoResponders(op):
+	case c != nil && op.HasNoRespondersStatus():
 		c.HandleNoResponders(a)
 	case c == nil || !c.Config.HasAcks():
 		e.noResponders(op.Reply)
