@@ -7,8 +7,6 @@ import (
 	"errors"
 	"strings"
 	"time"
-
-	"vigil/internal/protocol/wire"
 )
 
 // ElectionTimeout is longer than the 9 s in which a cluster elects a leader.
@@ -59,8 +57,3 @@ func IsLeaderless(answer []byte) bool {
 
 // replicaSilence is the time after which a replica counts as unreachable. Replicas answer their leader every second.
 const replicaSilence = 5 * time.Second
-
-// IsTemporary reports whether the cause of e will probably end by itself within seconds.
-func IsTemporary(e *Error) bool {
-	return wire.IsTemporaryAPIError(e.Code, e.ErrCode, e.Description)
-}

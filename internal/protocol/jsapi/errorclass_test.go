@@ -1,11 +1,11 @@
-package wire
+package jsapi
 
 import (
 	"slices"
 	"testing"
 )
 
-func TestIsTemporaryAPIError(t *testing.T) {
+func TestTemporaryCodes(t *testing.T) {
 	always := []int{10004, 10008, 10009, 10118, 10119, 10158, 10163, 10167, 10210, 10211}
 	for _, tc := range []struct {
 		status      int
@@ -18,7 +18,7 @@ func TestIsTemporaryAPIError(t *testing.T) {
 	} {
 		var got []int
 		for code := range 1 << 16 {
-			if IsTemporaryAPIError(tc.status, code, tc.description) {
+			if IsTemporary(&Error{Code: tc.status, ErrCode: code, Description: tc.description}) {
 				got = append(got, code)
 			}
 		}

@@ -1,6 +1,8 @@
-package wire
+package jsapi
 
 //vigil:pure
+
+import "vigil/internal/protocol/wire"
 
 // errorClass is whether a later attempt can succeed after an error of JetStream.
 type errorClass uint8
@@ -11,8 +13,7 @@ const (
 )
 
 // errorClasses has the values of err_code with which nats-server 2.10 to 2.15 refuses a published message, and the
-// temporary ones of other requests. A code that is missing is final. The table is not in package jsapi, because that needs
-// a newer Go than the guard.
+// temporary ones of other requests. A code that is missing is final.
 var errorClasses = map[int]errorClass{
 	// Clusters.
 	10004: temporary, // not all servers have answered
@@ -32,7 +33,7 @@ var errorClasses = map[int]errorClass{
 	10002:           final, // the account is full
 	10023:           final, // the server is full
 	10054:           final, // the message is too large
-	codeStoreFailed: final, // but see IsTemporaryAPIError
+	codeStoreFailed: final, // but see IsTemporary
 	10097:           final, // the header is too large
 	10109:           final, // the stream is sealed
 	10111:           final, // the rollup is not allowed
@@ -62,14 +63,14 @@ var errorClasses = map[int]errorClass{
 // codeStoreFailed has the reason in the description, for example a limit of the stream.
 const codeStoreFailed = 10077
 
-// IsTemporaryAPIError reports whether the cause of an error of JetStream will probably end by itself within seconds. The
+// IsTemporary reports whether the cause of e will probably end by itself within seconds. The
 // status 503 does not show that: a full stream and a full disk have it, too.
-func IsTemporaryAPIError(status, code int, description string) bool {
-	switch code {
+func IsTemporary(e *Error) bool {
+	switch e.ErrCode {
 	case codeStoreFailed:
-		return description == "store is closed" // the server shuts down
+		return e.Description == "store is closed" // the server shuts down
 	case 0: // errors of a cluster's replication have no number
-		return status == StatusNoResponders
+		return e.Code == wire.StatusNoResponders
 	}
-	return errorClasses[code] == temporary
+	return errorClasses[e.ErrCode] == temporary
 }
