@@ -87,8 +87,8 @@ func explain(err error) string {
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok && lookup.IsNotFound {
 		return fmt.Sprintf("there is no host %q; check the name, or give the address, such as nats://10.0.0.7:4222", lookup.Name)
 	}
-	var loss *Loss
-	if !errors.As(err, &loss) {
+	loss, ok := errors.AsType[*Loss](err)
+	if !ok {
 		return err.Error()
 	}
 	switch loss.Cause {

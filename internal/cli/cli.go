@@ -179,9 +179,9 @@ func Run(root *cobra.Command) int {
 	if err == nil {
 		return OK
 	}
-	var usage *UsageError
-	var status *StatusError
-	if errors.As(err, &status) && status.Err == nil {
+	_, isUsageError := errors.AsType[*UsageError](err)
+	status, hasStatus := errors.AsType[*StatusError](err)
+	if hasStatus && status.Err == nil {
 		return status.Status
 	}
 	text := inOneLine(Text(err))
@@ -189,11 +189,11 @@ func Run(root *cobra.Command) int {
 		text = unknown
 	}
 	switch {
-	case !started || errors.As(err, &usage):
+	case !started || isUsageError:
 		return printError(cmd, usageStatusOf(cmd), text+quotesHint(err)+" (see '"+cmd.CommandPath()+" --help')")
 	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
 		return printError(cmd, Interrupted, "interrupted")
-	case status != nil:
+	case hasStatus:
 		return printError(cmd, status.Status, text)
 	case errors.Is(err, context.DeadlineExceeded):
 		return printError(cmd, Timeout, text)

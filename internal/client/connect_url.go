@@ -138,15 +138,15 @@ func Tokens(urls string) (tokens []string) {
 
 // redact replaces the user, password or token in a URL: everything between the scheme and the last @.
 func redact(text string) string {
-	i := strings.LastIndexByte(text, '@')
-	if i < 0 {
+	login, address, hasLogin := strings.CutLast(text, "@")
+	if !hasLogin {
 		return text
 	}
 	scheme := ""
-	if before, _, found := strings.Cut(text[:i], "://"); found {
+	if before, _, found := strings.Cut(login, "://"); found {
 		scheme = before + "://"
 	}
-	return scheme + "xxxxx" + text[i:]
+	return scheme + "xxxxx@" + address
 }
 
 // anyTLS reports whether one of the servers has a tls:// URL.

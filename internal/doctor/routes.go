@@ -114,9 +114,9 @@ func (s *Server) possibleOwners(address string) (ids []string) {
 // splitAddress splits HOST:PORT. Without a port, it returns nats-server's default for routes.
 func splitAddress(address string) (host string, port int) {
 	host, port = address, 6222
-	if i := strings.LastIndexByte(address, ':'); i >= 0 {
-		if number, err := strconv.Atoi(address[i+1:]); err == nil {
-			host, port = address[:i], number
+	if before, digits, ok := strings.CutLast(address, ":"); ok {
+		if number, err := strconv.Atoi(digits); err == nil {
+			host, port = before, number
 		}
 	}
 	return strings.Trim(host, "[]"), port

@@ -229,8 +229,8 @@ func (r *Resolver) lookUpName(ctx context.Context, dns *dnsName, host, port stri
 // container, systemd-resolved answers SERVFAIL, or REFUSED since version 256. Only the text of Go's own resolver shows these
 // answers: the C library gives them the same error as a silent name server.
 func isMissing(host string, err error) bool {
-	var dnsErr *net.DNSError
-	if !errors.As(err, &dnsErr) {
+	dnsErr, ok := errors.AsType[*net.DNSError](err)
+	if !ok {
 		return false
 	}
 	return dnsErr.IsNotFound || dnsErr.Err == "server misbehaving" && !strings.Contains(host, ".")

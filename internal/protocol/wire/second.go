@@ -36,9 +36,10 @@ func MarkSecond(field string, first ConnID) string {
 
 // CutSecond undoes MarkSecond. first has the form of [ConnID.Short]. It is "" without a mark.
 func CutSecond(marked string) (field, first string) {
-	i := strings.LastIndex(marked, secondMark)
-	if i < 0 || !strings.HasSuffix(marked, ")") || !strings.Contains(marked[i:], ":") {
+	field, rest, _ := strings.CutLast(marked, secondMark)
+	first, isClosed := strings.CutSuffix(rest, ")")
+	if !isClosed || !strings.Contains(first, ":") {
 		return marked, ""
 	}
-	return strings.TrimSuffix(marked[:i], " "), marked[i+len(secondMark) : len(marked)-1]
+	return strings.TrimSuffix(field, " "), first
 }
