@@ -105,8 +105,8 @@ func (m *Merger) SetOwn(c *transport.Conn) {
 
 // compareSoon requests a comparison from the owner, after a change.
 func (m *Merger) compareSoon() {
-	hadNews := m.hasSubscriptionChanged.Swap(true)
-	if !hadNews {
+	hadChanged := m.hasSubscriptionChanged.Swap(true)
+	if !hadChanged {
 		m.owner.Tick()
 	}
 }
