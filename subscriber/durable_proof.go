@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"vigil/internal/base/wait"
 	"vigil/internal/protocol/wire"
 )
 
@@ -28,7 +29,7 @@ func (r *replay) offerLocked(a arrival) {
 	if r.cursor.unacked.early > 0 {
 		_, queued, _ := r.sub.queue.size()
 		r.cursor.keepEarly(a, r.sub.opts.maxBytes-queued)
-		signal(r.wake)
+		wait.Signal(r.wake)
 	}
 }
 
@@ -66,7 +67,7 @@ func (r *replay) handleProof(op *wire.Op) {
 	if r.proof.hasLasted(recountAfter, requestedAt) {
 		r.cursor.recount(consumer)
 	}
-	signal(r.wake)
+	wait.Signal(r.wake)
 }
 
 // reportBlocked reports a long wait for a proof, once. If another program reads, each may have

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/internal/base/wait"
 	"vigil/internal/protocol/jsapi"
 	"vigil/internal/protocol/subject"
 	"vigil/subscriber/internal/jsclient"
@@ -76,7 +77,7 @@ func (r *streamReader) divertStray(from *receiver) (isDiverted bool) {
 		r.mode.retry(from, reportedStrayDelay)
 	case jsclient.RestartStray:
 		r.restartConsumer()
-		signal(r.wake)
+		wait.Signal(r.wake)
 		r.mode.retry(from, strayDelay)
 	case jsclient.RetryStray:
 		r.mode.retry(from, strayDelay)
