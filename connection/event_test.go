@@ -35,7 +35,7 @@ func TestSentences(t *testing.T) {
 		"caught up: s: 0 messages received late; no message was missed": {Kind: EventCaughtUp, Subject: "s", NoneMissed: true},
 		"caught up: s: the stream had removed 5 messages":               {Kind: EventCaughtUp, Subject: "s", Dropped: Tally{Messages: 5}},
 		"caught up: s: the stream had removed up to 5 messages":         {Kind: EventCaughtUp, Subject: "s", Dropped: Tally{Messages: 5}, MayCountOthers: true},
-		"caught up: s: it is unknown whether the stream had removed unread messages, because it has deleted some while this reader was away, or could not be checked": {Kind: EventCaughtUp, Subject: "s"},
+		"caught up: s: it is unknown whether the stream had removed unread messages: it deleted messages while this reader was away, or the check failed": {Kind: EventCaughtUp, Subject: "s"},
 		"caught up: s: new stream": {Kind: EventCaughtUp, Subject: "s", Err: errors.New("new stream")},
 
 		"protected: also subscribed at nats://b:1":                                 {Kind: EventProtected, Server: "nats://b:1"},

@@ -25,7 +25,7 @@ type outboxRow struct {
 func sendRows(ctx context.Context, pub *publisher.Publisher, rows []outboxRow, markSent func(outboxRow)) (err error) {
 	pending := make([]*publisher.PendingStore, len(rows))
 	for i, row := range rows {
-		m := &publisher.Msg{Subject: "orders.new", Data: row.data, Header: publisher.Header{"Nats-Msg-Id": {row.id}}}
+		m := &publisher.Msg{Subject: "orders.new", Data: row.data, Header: publisher.Header{"Nats-Msg-Id": {"orders-" + row.id}}}
 		if pending[i], err = pub.StoreMsgAsync(ctx, m); err != nil {
 			return err
 		}

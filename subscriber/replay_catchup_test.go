@@ -87,7 +87,7 @@ func (r *cutReader) read(t *testing.T, opts ...subscriber.ReplayOption) {
 
 func TestCatchUpEvents(t *testing.T) {
 	const proved = " received late; no message was missed"
-	const unknown = " received late; it is unknown whether the stream had removed others, because it has deleted some while this reader was away, or could not be checked"
+	const unknown = " received late; it is unknown whether the stream had removed others: it deleted messages while this reader was away, or the check failed"
 	for _, tc := range []struct {
 		name     string
 		isKept   bool   // the stale connection works again
