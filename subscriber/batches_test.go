@@ -120,6 +120,26 @@ func TestWholeBatchComesAgain(t *testing.T) {
 	}
 }
 
+// The reader creates the consumer again while its program has a batch. That batch then fails, and the program ends.
+func TestNewConsumerStartsAtTheCurrentBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startShop(t, publisher.StreamConfig{})
+		orders := s.billing(t, 9)
+		for batch, err := range orders.Batches(within(t), 3) {
+			testenv.Must(t, err)
+			if batch[0].Sequence == 4 {
+				testenv.MustGet[*publisher.Msg](t)(s.pub.Request(t.Context(), "$JS.API.CONSUMER.DELETE.orders.billing", nil))
+				time.Sleep(10 * time.Second)
+				break
+			}
+		}
+		testenv.Must(t, orders.Unsubscribe())
+		if first := take(t, s.billing(t, 0), 1)[0]; first.Sequence != 4 {
+			t.Errorf("the next run starts at order %d, want 4", first.Sequence)
+		}
+	})
+}
+
 func TestBatchesRefuseWhatCannotWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startShop(t, publisher.StreamConfig{})
