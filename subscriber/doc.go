@@ -35,6 +35,7 @@
 //
 //	with a handler   sub.SubscribeFunc(subject, handler)
 //	in a loop        s, err := sub.Subscribe(subject); for msg, err := range s.Messages(ctx)
+//	in batches       for batch, err := range s.Batches(ctx, 100)
 //	from a channel   s.Channel(), for select
 //	as values        Typed[T]{Subscription: s}, or TypedFunc: decodes JSON, or uses your own Codec
 //

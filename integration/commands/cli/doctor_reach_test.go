@@ -82,7 +82,7 @@ func TestDoctorFollowsMessages(t *testing.T) {
 		status  int
 		want    string // in the output
 	}{
-		{"price.tea", monitor, 0, "the messages arrive in account SVC as quote.tea"}, // the other cluster is not seen
+		{"price.tea", monitor, 3, "the messages arrive in account SVC as quote.tea"}, // the other cluster is not seen
 		{"price.tea", admin, 0, "there is a subscriber"},
 		{"price.tea", app, 3, "the subscribers in account SVC"},
 		{"price.milk", admin, 2, "there are no subscribers"},

@@ -65,7 +65,7 @@ func TestDoctor(t *testing.T) {
 		{"a probe without subscribers", []string{"orders", "-s", b.URL(), "--probe"}, 2, "reached no subscriber"},
 		{"a user of nats-server", []string{"orders.new", "-s", nats, "--user=app", "--password=p"}, 0, "not seen: accounts other than APP"},
 		{"the system account", []string{"orders.new", "-s", nats, "--user=admin", "--password=p"}, 0, "billing     quiet"},
-		{"a user without permission for monitoring requests", []string{"orders.new", "-s", nats, "--user=blind", "--password=p"}, 3, "not seen: the subscribers"},
+		{"a user without permission for monitoring requests", []string{"orders.new", "-s", nats, "--user=blind", "--password=p"}, 3, "the doctor could not see the subscribers"},
 		{"a user without permission to subscribe", []string{"orders.new", "-s", nats, "--user=narrow", "--password=p"}, 2, "user narrow has no permission to subscribe"},
 		{"the port for clients as monitoring", []string{"orders.new", "--monitor", strings.TrimPrefix(b.URL(), "nats://")}, 3, "monitoring"},
 		{"a broker that has just started", []string{"orders", monitor}, 2, "started or restarted"},
