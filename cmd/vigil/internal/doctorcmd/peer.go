@@ -30,7 +30,7 @@ type peer struct {
 	hangs      bool   // it accepts connections, and sends nothing
 	mayHang    bool   // meet must check that
 
-	isGiven   bool      // it is in --server. An announced address may be one that nobody can reach
+	isGiven   bool      // it is in --server. An announced address may be unreachable for all clients
 	downSince time.Time // since when a given address accepts no connection; else zero
 }
 
