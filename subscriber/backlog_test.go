@@ -92,3 +92,36 @@ func TestBacklogIsNotZeroInAnOutage(t *testing.T) {
 		expectBacklog(t, orders, 3)
 	})
 }
+
+func TestIdleProgramKnowsTheBacklogOfASharedDurable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startShop(t, publisher.StreamConfig{})
+		mayFinish := make(chan struct{})
+		var programs []*subscriber.Subscription
+		for range 2 {
+			orders := s.read(t, subscriber.Config{}, subscriber.Replay(subscriber.Durable("billing")))
+			programs = append(programs, orders)
+			go func() {
+				for range orders.Messages(t.Context()) {
+					<-mayFinish
+				}
+			}()
+		}
+		time.Sleep(time.Second)
+		s.store(t, "orders.new", 5)
+		time.Sleep(time.Second) // a heartbeat shows the delivery to the other program
+		for range 100 {
+			for _, orders := range programs {
+				if n, isKnown := orders.Backlog(); n == 0 && isKnown {
+					t.Error("a program claims that all messages are handled")
+				}
+			}
+			time.Sleep(30 * time.Millisecond)
+		}
+		close(mayFinish)
+		time.Sleep(4 * time.Second)
+		for _, orders := range programs {
+			expectBacklog(t, orders, 0)
+		}
+	})
+}

@@ -66,9 +66,6 @@ func (r *replay) handleProof(op *wire.Op) {
 	r.admitLocked(arrival{}, time.Now())
 	if r.proof.hasLasted(recountAfter, requestedAt) {
 		r.cursor.recount(consumer)
-		if u := &r.cursor.unacked; u.isBlocked() && u.unhandled[0].seq > consumer.Delivered.Stream {
-			r.health.end() // a late delivery of a deleted stream; a new start releases it
-		}
 	}
 	wait.Signal(r.wake)
 }
