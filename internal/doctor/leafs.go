@@ -72,7 +72,7 @@ func (s *Snapshot) isBeyondLeaf(t Trace) bool {
 func (d *diagnosis) checkUnqueriedHubs() {
 	for _, e := range d.current.unqueriedLeafs() {
 		if e.isSpoke && e.at.deniesImport(d.subject) && d.hasReceiverFor(e) {
-			d.addOnce(Finding{Level: Unknown, Kind: kindRoute, Remedy: "if the publisher uses the hub, change that setting",
+			d.addOnce(Finding{Level: Unknown, Kind: kindRoute, Remedy: "if the publisher uses the hub, change that setting, and restart the leaf node",
 				Text: fmt.Sprintf("messages published at %s may not reach %s: a remote has the subject in deny_imports", e.label(), e.at.label())})
 		}
 	}

@@ -105,7 +105,8 @@ func (s streamSpace) refusal(name string) *Finding {
 	case keepsOld && s.messages > 0 && own.lacks(s.nextSize()):
 		return finding((own.isReached() || holdsJobs) && !mayReplace, "it uses "+own.String()+" (max_bytes), and discard is new"+sizeNote(own), makeRoom)
 	case s.server.isReached(): // the last message may end above this limit
-		remedy := "free space on the server, raise that limit if you have set one, or " + shrink // it may be the disk's size
+		// The limit may be the disk's free space at the server's start.
+		remedy := "free space on the server (nats-server uses it only after a restart), raise that limit if you have set one, or " + shrink
 		return finding(s.server.used > s.server.limit || holdsJobs, "the streams of its server use "+s.server.String(), remedy)
 	case s.account.lacks(s.nextSize() * max(s.Replicas, 1)):
 		return finding(s.account.isReached() || holdsJobs, "the streams of its account use "+s.account.String()+sizeNote(s.account), makeRoom)

@@ -63,6 +63,9 @@ type barrier struct {
 
 const checkNetwork = "check the network between these servers, and their logs"
 
+// restartLeaf follows a remedy with a leaf connection's permissions. A reload of nats-server does not apply them to an open connection.
+const restartLeaf = "; restart a leaf node after you change its permissions"
+
 // lacksRoute reports whether s and other are in one cluster, and both report that they are not connected. A third server
 // does not pass their messages on.
 func (s *Server) lacksRoute(other *Server) bool {
@@ -202,7 +205,7 @@ func (s *Server) routeTraffic(id string) (received, sent int64) {
 func (s *Snapshot) missingPath(in interest) *barrier {
 	if in.leaf != nil { // the subscriber itself is on another server
 		if leafDenies(in.server, &Server{}, *in.leaf, in.subject) {
-			return &barrier{Unknown, in.server.label(), "a remote has the subject in deny_exports", "if the hub needs the messages, change that setting"}
+			return &barrier{Unknown, in.server.label(), "a remote has the subject in deny_exports", "if the hub needs the messages, change that setting, and restart the leaf node"}
 		}
 		return nil
 	}
@@ -227,7 +230,7 @@ func (s *Snapshot) missingPath(in interest) *barrier {
 			slices.ContainsFunc(in.server.Leafs, func(l Leaf) bool { return l.Name == from.Name && l.Account == in.account })
 		if sharesAccount {
 			return &barrier{Unknown, from.label(), "no route, gateway or leaf connection passes them on",
-				"if the publisher uses that server, check the leaf connections and their permissions; to find out, " + traceFromPublisher}
+				"if the publisher uses that server, check the leaf connections and their permissions" + restartLeaf + "; to find out, " + traceFromPublisher}
 		}
 	}
 	return nil

@@ -84,7 +84,7 @@ func (d *diagnosis) tracedBarrier(t Trace, in interest) *barrier {
 	if isPassed {
 		return nil
 	}
-	return &barrier{Unknown, shortServerName(t.serverName), "a traced message was not passed on", checkLinkRules}
+	return &barrier{Unknown, shortServerName(t.serverName), "a traced message was not passed on", checkLinkRules + restartLeaf}
 }
 
 const checkLinkRules = "if a publisher uses that server, check the permissions of the routes (import, export) and leaf connections"
@@ -115,7 +115,7 @@ func (d *diagnosis) checkTraces() {
 func (d *diagnosis) checkDeadEnd(t Trace) {
 	isReported := slices.ContainsFunc(d.report.Findings, func(f Finding) bool { return f.Kind == kindRoute })
 	if len(t.Receivers) == 0 && !d.current.TracesEndNowhere() && !isReported {
-		d.add(Finding{Level: Unknown, Kind: kindRoute, Remedy: checkLinkRules + ", and its mappings",
+		d.add(Finding{Level: Unknown, Kind: kindRoute, Remedy: checkLinkRules + ", and its mappings" + restartLeaf,
 			Text: "messages published at " + shortServerName(t.serverName) + " may be lost: a traced message was not passed on"})
 	}
 }

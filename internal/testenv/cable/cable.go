@@ -26,7 +26,12 @@ type Cable struct {
 
 // To returns a cable that connects to the targets in turn, like a load balancer. The end of the test cuts it.
 func To(t testing.TB, targets ...string) *Cable {
-	listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testenv.Port(t)))
+	return At(t, fmt.Sprint("127.0.0.1:", testenv.Port(t)), targets...)
+}
+
+// At is like To, but the cable listens at address.
+func At(t testing.TB, address string, targets ...string) *Cable {
+	listener, err := net.Listen("tcp", address)
 	testenv.Must(t, err)
 	c := &Cable{Listener: listener}
 	t.Cleanup(c.Cut)
