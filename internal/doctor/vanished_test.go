@@ -66,3 +66,26 @@ func TestVanishedStream(t *testing.T) {
 	h.after(time.Second, "stream KV_job3", with("B", "KV_job4", 0)) // the server has restarted
 	h.after(61*time.Second, green, with("B", "KV_job5", 0))
 }
+
+// A list is often incomplete while a cluster deletes a stream.
+func TestShortLivedStreamVanishesFromAnIncompleteList(t *testing.T) {
+	h := newHistory(t)
+	server := Server{ID: "A", Name: "n1"}
+	withBucket := server
+	withBucket.Streams = []Stream{{Name: "KV_job", Created: h.now}}
+	h.after(0, green, withBucket)
+	incomplete := Snapshot{At: h.now, Servers: []Server{server}, streamGaps: []Gap{{What: "the streams"}}}
+	incomplete.Recall(&h.previous)
+	h.previous = incomplete
+	h.after(time.Second, green, server)
+}
+
+func TestNewStreamMayLackALeader(t *testing.T) {
+	// The snapshot is from 03:04:05.
+	for created, want := range map[string]Level{"03:04:04": Note, "03:04:02": Critical} {
+		s := withStreams(t, `[{"name":"KV_job","created":"2026-01-02T`+created+`Z","cluster":{"name":"c"}}]`)
+		if o := NewSurvey(s, nil).Overview("", 1); o.Status != want {
+			t.Errorf("created at %s: %v: %s", created, o.Status, o.Summary)
+		}
+	}
+}
