@@ -26,8 +26,8 @@ turns, and each starts again for every round. A load generator checks every byte
 deliver. A relay, which only reads and writes, shows the lowest possible cost.
 
 The scenarios named client-... measure client libraries instead: Vigil's and nats.go. Each
-runs in its own process, with Vigil's broker. In these results, "broker" is the name of the
-library, and CPU time and memory are those of its process.
+runs in its own process, with Vigil's broker unless the scenario names nats-server. In these
+results, "broker" is the name of the library, and CPU time and memory are those of its process.
 
 On a busy machine, the most reliable result is the broker's CPU time for each delivered
 message. The rate depends on the other programs.
@@ -222,6 +222,7 @@ func contenders() []bench.Contender {
 		{Name: client.VigilReuse, Kind: bench.Client, Roles: []string{bench.RoleLoop, bench.RoleHandler}, Command: clientProcess(client.VigilReuse)},
 		{Name: client.VigilResend, Kind: bench.Client, Roles: []string{bench.RolePublish}, Identifies: true, Command: clientProcess(client.VigilResend)},
 		{Name: client.NATSGo, Kind: bench.Client, Command: clientProcess(client.NATSGo)},
+		{Name: client.NATSWithIDs, Kind: bench.Client, Roles: []string{bench.RoleStore}, Command: clientProcess(client.NATSWithIDs)},
 		{Name: client.NATSGuarded, Kind: bench.Client, Command: clientProcess(client.NATSGuarded)},
 	}
 }
@@ -252,7 +253,7 @@ func ratios(results []bench.Result) []bench.Ratio {
 	return slices.Concat(bench.Ratios(results, lab.Vigil, lab.NATSServer), bench.Ratios(results, lab.Vigil, syncedServer),
 		bench.Ratios(results, lab.Vigil, otherVigil),
 		bench.Ratios(results, lab.Vigil, client.NATSGo), bench.Ratios(results, client.VigilReuse, client.NATSGo),
-		bench.Ratios(results, client.NATSGuarded, client.NATSGo),
+		bench.Ratios(results, lab.Vigil, client.NATSWithIDs), bench.Ratios(results, client.NATSGuarded, client.NATSGo),
 		bench.Ratios(results, client.VigilResend, client.NATSGo), bench.Ratios(results, client.VigilResend, lab.Vigil))
 }
 

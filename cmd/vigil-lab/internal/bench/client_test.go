@@ -30,7 +30,7 @@ func TestClients(t *testing.T) {
 	b := Bench{
 		Contenders: []Contender{contender(lab.Vigil), contender(lab.NATSServer), using(lab.Vigil), reuse, confirmed, using(client.NATSGo)},
 		Scenarios: slices.DeleteFunc(Scenarios(), func(s Scenario) bool {
-			return !strings.HasPrefix(s.Name, "client-") || !slices.Contains(s.kinds, Client)
+			return !strings.HasPrefix(s.Name, "client-") || !slices.Contains(s.kinds, Client) || s.Stores()
 		}),
 		Rounds: 1, Quick: true,
 	}

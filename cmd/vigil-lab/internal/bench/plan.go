@@ -47,12 +47,12 @@ func (b Bench) plan() []step {
 		s.options.StoreDir = b.StoreDir
 		if s.verify != nil {
 			for _, c := range b.contenders(s) {
-				all = append(all, step{scenario: s, contender: c, broker: b.Contenders[0], kind: verifying, options: s.options})
+				all = append(all, step{scenario: s, contender: c, broker: b.brokerOf(s), kind: verifying, options: s.options})
 			}
 		}
 		for round := range rounds {
 			for _, c := range b.contenders(s) {
-				all = append(all, step{s, c, b.Contenders[0], measuring, round, rounds, s.options})
+				all = append(all, step{s, c, b.brokerOf(s), measuring, round, rounds, s.options})
 			}
 		}
 		// For the CPU profile, there is one more round, which is not measured.
@@ -60,10 +60,16 @@ func (b Bench) plan() []step {
 		if i := slices.IndexFunc(b.contenders(s), b.isFirst); wantsProfile && i >= 0 {
 			options := s.options
 			options.CPUProfile = filepath.Join(b.ProfileDir, s.Name+".pprof")
-			all = append(all, step{scenario: s, contender: b.contenders(s)[i], broker: b.Contenders[0], kind: profiling, options: options})
+			all = append(all, step{scenario: s, contender: b.contenders(s)[i], broker: b.brokerOf(s), kind: profiling, options: options})
 		}
 	}
 	return all
+}
+
+// brokerOf returns the broker to which the clients of a scenario connect.
+func (b Bench) brokerOf(s Scenario) Contender {
+	i := slices.IndexFunc(b.Contenders, func(c Contender) bool { return c.Kind == Streams && c.Name == s.streamsAt })
+	return b.Contenders[max(i, 0)]
 }
 
 // rounds returns the number of measured rounds of a scenario.

@@ -154,14 +154,14 @@ func (s step) run(ctx context.Context, timing timing) (got sample, err error) {
 	if s.contender.Kind == Herding {
 		return s.contender.playHerd(ctx, s.options, timing)
 	}
-	if s.contender.Kind == Streams {
+	if s.scenario.Stores() {
 		if s.options.StoreDir, err = os.MkdirTemp(s.options.StoreDir, "vigil-bench-"); err != nil {
 			return got, err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(s.options.StoreDir)) }()
 	}
 	if s.contender.Kind == Client {
-		broker, err := s.broker.start(ctx, Options{})
+		broker, err := s.broker.start(ctx, Options{StoreDir: s.options.StoreDir})
 		if err != nil {
 			return got, fmt.Errorf("its broker: %w", err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"vigil/cmd/vigil-lab/internal/bench/load"
 	"vigil/cmd/vigil-lab/internal/bench/worker"
+	"vigil/internal/lab"
 )
 
 // Scenario is one kind of measurement, such as "one publisher, 100 subscribers". The exported fields are for output.
@@ -29,6 +30,8 @@ type Scenario struct {
 	// scenarios with a limit have one round.
 	maxRounds int
 	options   Options
+	// streamsAt names the contender of the kind Streams to which a client connects. Empty means the first contender.
+	streamsAt string
 	measure   func(context.Context, *target, timing) (sample, error)
 	// verify runs the verifying round, before the measured ones. It may be nil.
 	verify func(context.Context, *target, timing) error
@@ -86,6 +89,14 @@ func Scenarios() []Scenario {
 		Name: "replay", Counts: "messages", kinds: streamBrokers, onlyByName: true,
 		About:   "a stream is read from its beginning, with the requests of nats.go's ordered consumer; only if named",
 		measure: measureReplay, extraTime: fixedTime(5 * time.Second),
+	}, {
+		Name: "client-store", Counts: "messages", kinds: clients, onlyByName: true, streamsAt: lab.Vigil,
+		About:   "a client library stores 128 bytes in a stream on disk, up to 3000 in flight: StoreAsync, and PublishAsync with and without message IDs; only if named",
+		options: Options{Role: RoleStore}, measure: measureClientStore,
+	}, {
+		Name: "client-store-nats", Counts: "messages", kinds: clients, onlyByName: true, streamsAt: lab.NATSServer,
+		About:   "the same at nats-server; only if named",
+		options: Options{Role: RoleStore}, measure: measureClientStore,
 	}})
 }
 
@@ -93,7 +104,7 @@ func Scenarios() []Scenario {
 func (s Scenario) IsHerd() bool { return slices.Contains(s.kinds, Herding) }
 
 // Stores reports whether s needs brokers with streams.
-func (s Scenario) Stores() bool { return slices.Contains(s.kinds, Streams) }
+func (s Scenario) Stores() bool { return slices.Contains(s.kinds, Streams) || s.streamsAt != "" }
 
 // The roles of a client.
 const (
@@ -103,6 +114,7 @@ const (
 	RoleLoop     = "loop"         // receives in a loop over an iterator
 	RoleHandler  = "handler"      // receives with a handler
 	RolePublish  = worker.Publish // publishes without a pause
+	RoleStore    = worker.Store   // stores without waiting for each ack
 	RoleRequest  = "request"      // sends one request at a time
 	RoleRequests = "requests"     // sends up to 64 requests at a time
 )

@@ -3,6 +3,7 @@ package bench
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 // Constants of the scenarios with streams.
 const (
 	storedStream  = "BENCH"
-	storedSubject = "bench.stored"
+	storedSubject = worker.StoreSubject
 	storedInbox   = "bench.inbox.1"
 	storedSize    = 128 // bytes
 	// The consumer requests messages as nats.go does: first 500, and 250 more whenever 250 have arrived.
@@ -38,7 +39,7 @@ type streamClient struct {
 
 // newStreamClient connects to a broker and creates a stream. The caller must close the connection.
 func newStreamClient(ctx context.Context, t *target) (*streamClient, error) {
-	c, err := load.Dial(ctx, t.dialect, t.addr, true)
+	c, err := load.Dial(ctx, t.dialect, cmp.Or(t.broker, t.addr), true)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +47,8 @@ func newStreamClient(ctx context.Context, t *target) (*streamClient, error) {
 	s := &streamClient{c: c, reader: bufio.NewReaderSize(c.Lines, load.ReadSize)}
 	if err = c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, storedInbox, "", 1)); err == nil {
 		err = c.WithDeadline(load.SetupTimeout, func() error {
-			return s.api("STREAM.CREATE."+storedStream, fmt.Sprintf(`{"name":%q,"subjects":[%q],"storage":"file"}`, storedStream, storedSubject))
+			_, err := s.api("STREAM.CREATE."+storedStream, fmt.Sprintf(`{"name":%q,"subjects":[%q],"storage":"file"}`, storedStream, storedSubject))
+			return err
 		})
 	}
 	if err != nil {
@@ -56,16 +58,17 @@ func newStreamClient(ctx context.Context, t *target) (*streamClient, error) {
 	return s, nil
 }
 
-// api sends a request to the JetStream API. It returns an error if the response contains one.
-func (s *streamClient) api(verb, payload string) error {
+// api sends a request to the JetStream API. It returns an error if the response contains one. The response is valid
+// until the next call.
+func (s *streamClient) api(verb, payload string) (answer []byte, err error) {
 	if err := s.c.WriteString(fmt.Sprintf("PUB $JS.API.%s %s %d\r\n%s\r\n", verb, storedInbox, len(payload), payload)); err != nil {
-		return err
+		return nil, err
 	}
-	_, answer, err := s.next()
+	_, answer, err = s.next()
 	if err == nil && bytes.Contains(answer, []byte(`"error"`)) {
 		err = fmt.Errorf("%s: %s", verb, answer)
 	}
-	return err
+	return answer, err
 }
 
 // next returns the next message: the stream sequence from its reply subject, or 0 if it has none, and the payload. The
@@ -175,7 +178,7 @@ func (s *streamClient) publish(inFlight int, stopped func() bool) error {
 // replay reads the given number of messages from the stream, with the same requests as nats.go's ordered consumer.
 func (s *streamClient) replay(messages int64) error {
 	const consumer = "CONSUMER.CREATE." + storedStream + ".replay"
-	if err := s.api(consumer, fmt.Sprintf(
+	if _, err := s.api(consumer, fmt.Sprintf(
 		`{"stream_name":%q,"config":{"name":"replay","ack_policy":"none","mem_storage":true,"num_replicas":1,"inactive_threshold":300000000000}}`, storedStream)); err != nil {
 		return err
 	}

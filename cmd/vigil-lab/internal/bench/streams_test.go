@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 
+	"vigil/cmd/vigil-lab/internal/bench/client"
 	"vigil/internal/lab"
 	"vigil/internal/testenv"
 )
@@ -16,8 +17,8 @@ func TestStored(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	b := Bench{
-		Contenders: []Contender{keeper(lab.Vigil), keeper(lab.NATSServer)},
-		Scenarios:  choose(t, "stored-64", "replay"),
+		Contenders: []Contender{keeper(lab.Vigil), keeper(lab.NATSServer), using(client.Vigil), using(client.NATSWithIDs)},
+		Scenarios:  choose(t, "stored-64", "replay", "client-store", "client-store-nats"),
 		Rounds:     1, Quick: true, StoreDir: dir,
 	}
 	results, err := b.Run(t.Context())

@@ -26,6 +26,8 @@ const (
 	VigilResend = "vigil resend"
 	NATSGo      = "nats.go"         // without the guard
 	NATSGuarded = "nats.go guarded" // with guard.Option
+	// NATSWithIDs stores with jetstream.WithMsgID. Like StoreAsync, it could then repeat a message without storing it twice.
+	NATSWithIDs = "nats.go with IDs"
 )
 
 // role does one kind of work until ctx ends, such as publishing. When it has connected, it calls work.awaitStart, which waits
@@ -38,7 +40,7 @@ var roles = map[string]map[string]role{
 		"loop": vigilLoop(), "handler": vigilHandler(),
 		worker.Publish: vigilPublish(worker.Publish, publisher.Config{}), worker.PublishSmall: vigilPublish(worker.PublishSmall, publisher.Config{}),
 		worker.PublishLarge: vigilPublish(worker.PublishLarge, publisher.Config{}), worker.PublishHeader: vigilPublish(worker.PublishHeader, publisher.Config{}),
-		"request": vigilRequests(1), "requests": vigilRequests(64),
+		"request": vigilRequests(1), "requests": vigilRequests(64), worker.Store: vigilStore(),
 	},
 	VigilReuse: {
 		"loop": vigilLoop(subscriber.Reuse()), "handler": vigilHandler(subscriber.Reuse()),
@@ -46,6 +48,7 @@ var roles = map[string]map[string]role{
 	VigilResend: {worker.Publish: vigilPublish(worker.Publish, publisher.Config{Confirmed: true})},
 	NATSGo:      natsRoles(noOptions),
 	NATSGuarded: natsRoles(guardOption),
+	NATSWithIDs: {worker.Store: withNATS(noOptions, natsStore(true))},
 }
 
 // startTimeout limits the time to subscribe.

@@ -17,7 +17,7 @@ func natsRoles(options func() []nats.Option) map[string]role {
 		"loop": with(natsLoop), "handler": with(natsHandler),
 		worker.Publish: with(natsPublish(worker.Publish)), worker.PublishSmall: with(natsPublish(worker.PublishSmall)),
 		worker.PublishLarge: with(natsPublish(worker.PublishLarge)), worker.PublishHeader: with(natsPublish(worker.PublishHeader)),
-		"request": with(natsRequests(1)), "requests": with(natsRequests(64)),
+		"request": with(natsRequests(1)), "requests": with(natsRequests(64)), worker.Store: with(natsStore(false)),
 	}
 }
 

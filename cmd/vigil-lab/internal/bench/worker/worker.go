@@ -42,6 +42,12 @@ const (
 	PublishHeader = "publish-header" // messages of FlowSize with a header
 )
 
+// Store is the role of a client that stores messages of FlowSize at StoreSubject, without waiting for each ack.
+const (
+	Store        = "store"
+	StoreSubject = "bench.stored"
+)
+
 // The header of a message in the role PublishHeader.
 const (
 	HeaderKey   = "Trace-Id"
