@@ -48,6 +48,7 @@ func BenchmarkStream(b *testing.B) {
 		{"Replay", readWith(subscriber.Replay(subscriber.FromBeginning()))},
 		{"nats.go-ordered", readOrdered},
 		{"Durable", readWith(subscriber.Replay(subscriber.Durable("d"), subscriber.FromBeginning()))},
+		{"Durable-batches", readBatches},
 		{"nats.go-written-acks", readWithWrittenAcks},
 		{"nats.go-acks", readWithAcks},
 		{"Workers", readWith(subscriber.Replay(subscriber.Workers("d")), subscriber.Concurrency(benchHandlers))},
@@ -122,6 +123,19 @@ func readWith(opts ...subscriber.Option) benchReader {
 		_, err := sub.SubscribeFunc(subject, func(*subscriber.Msg) { handle() }, opts...)
 		testenv.Must(b, err)
 	}
+}
+
+func readBatches(b *testing.B, url, subject string, handle func()) {
+	sub := connectReplay(b, url, subscriber.Config{})
+	s, err := sub.Subscribe(subject, subscriber.Replay(subscriber.Durable("d"), subscriber.FromBeginning()))
+	testenv.Must(b, err)
+	go func() { // ends with the benchmark
+		for batch := range s.Batches(b.Context(), 100) {
+			for range batch {
+				handle()
+			}
+		}
+	}()
 }
 
 func readOrdered(b *testing.B, url, subject string, handle func()) {

@@ -31,28 +31,27 @@ func ParseDelivery(reply []byte) (d Delivery, ok bool) {
 	if len(reply) < len(ackPrefix) || string(reply[:len(ackPrefix)]) != ackPrefix {
 		return d, false
 	}
-	var tokens [newTokens][]byte
-	rest, n, more := reply[len(ackPrefix):], 0, true
-	for ; more && n < newTokens; n++ {
-		tokens[n], rest, more = bytes.Cut(rest, dot)
-	}
-	t := tokens[:oldTokens]
-	switch {
-	case n == newTokens:
-		t = tokens[newTokens-oldTokens:]
-	case n != oldTokens:
+	rest := reply[len(ackPrefix):]
+	switch tokens := bytes.Count(rest, dot) + 1; {
+	case tokens >= newTokens:
+		for range newTokens - oldTokens {
+			_, rest, _ = bytes.Cut(rest, dot)
+		}
+	case tokens != oldTokens:
 		return d, false
 	}
+	stream, rest, _ := bytes.Cut(rest, dot)
+	consumer, rest, _ := bytes.Cut(rest, dot)
 	var numbers [5]uint64
-	for i, text := range t[2:] {
-		if numbers[i], ok = parseNumber(text); !ok {
-			return Delivery{}, false
+	for i := range numbers {
+		if numbers[i], rest, ok = cutNumber(rest); !ok {
+			return d, false
 		}
 	}
-	if len(t[0]) == 0 || len(t[1]) == 0 {
-		return Delivery{}, false
+	if len(stream) == 0 || len(consumer) == 0 {
+		return d, false
 	}
-	return Delivery{Stream: t[0], Consumer: t[1], Times: numbers[0], StreamSeq: numbers[1], ConsumerSeq: numbers[2],
+	return Delivery{Stream: stream, Consumer: consumer, Times: numbers[0], StreamSeq: numbers[1], ConsumerSeq: numbers[2],
 		Stored: int64(numbers[3]), Pending: numbers[4]}, true
 }
 
@@ -67,16 +66,12 @@ var dot = []byte(".")
 // maxDigits is the number of digits that always fit into 64 bits.
 const maxDigits = 19
 
-// parseNumber parses a decimal number below 2^63.
-func parseNumber(text []byte) (n uint64, ok bool) {
-	if len(text) == 0 || len(text) > maxDigits {
-		return 0, false
+// cutNumber parses the first token, a decimal number below 2^63, and returns the other tokens.
+func cutNumber(tokens []byte) (n uint64, rest []byte, ok bool) {
+	digits := 0
+	for ; digits < len(tokens) && tokens[digits]-'0' <= 9; digits++ {
+		n = 10*n + uint64(tokens[digits]-'0')
 	}
-	for _, c := range text {
-		if c < '0' || c > '9' {
-			return 0, false
-		}
-		n = 10*n + uint64(c-'0')
-	}
-	return n, n < 1<<63
+	rest, hasDot := bytes.CutPrefix(tokens[digits:], dot)
+	return n, rest, (hasDot || len(rest) == 0) && 0 < digits && digits <= maxDigits && n < 1<<63
 }
