@@ -110,7 +110,7 @@ func TestChoose(t *testing.T) {
 		quick bool
 		want  func(n int) bool
 	}{
-		{nil, false, func(n int) bool { return n == len(Scenarios())-6 }},
+		{nil, false, func(n int) bool { return n == len(Scenarios())-8 }},
 		{nil, true, func(n int) bool { return n > 5 && n < len(Scenarios()) }},
 		{[]string{"herd"}, true, func(n int) bool { return n == 1 }}, // has to be named
 		{[]string{"headers", "10-to-1"}, true, func(n int) bool { return n == 2 }},

@@ -21,10 +21,9 @@ func WriteTable(w io.Writer, results []Result, ratios []Ratio) {
 		}
 		t.AppendRow(r.row(name))
 		if i+1 == len(results) || results[i+1].Scenario.Name != r.Scenario.Name {
-			for _, ratio := range ratios {
-				if ratio.Scenario == r.Scenario.Name {
-					t.AppendRow(ratio.row(results[0].Broker))
-				}
+			ofScenario := slices.DeleteFunc(slices.Clone(ratios), func(ratio Ratio) bool { return ratio.Scenario != r.Scenario.Name })
+			for n, ratio := range ofScenario {
+				t.AppendRow(ratio.row(results[0].Broker, n > 0))
 			}
 			t.AppendSeparator()
 		}
@@ -51,13 +50,15 @@ func (r Result) row(name string) table.Row {
 
 // row returns a row with a ratio, below the results of a scenario. first is the name of the first contender. The name of
 // the row is "ratio" if first is compared with another contender, "to FIRST" if another one is compared with first, and
-// "of NAME" for two others.
-func (r Ratio) row(first string) table.Row {
+// "of NAME" for two others. After another ratio, "vs. NAME" replaces "ratio".
+func (r Ratio) row(first string, followsOther bool) table.Row {
 	name := "of " + r.Of
-	switch first {
-	case r.Of:
+	switch {
+	case first == r.Of && followsOther:
+		name = "vs. " + r.To
+	case first == r.Of:
 		name = "ratio"
-	case r.To:
+	case first == r.To:
 		name = "to " + r.To
 	}
 	return table.Row{"", text.Bold.Sprint(name), ratioText(r.Throughput), ratioText(r.CPU), "", ratioText(r.P50), ratioText(r.P99), "", ratioText(r.Memory)}
@@ -132,8 +133,8 @@ func (b Bench) comparison(ratios []Ratio) string {
 // rivals returns the names of the contenders with which the first one is compared: another broker and another client.
 func (b Bench) rivals() string {
 	names := b.Contenders[1].Name
-	for _, c := range slices.Backward(b.Contenders) {
-		if c.Kind == Client {
+	for _, c := range b.Contenders {
+		if c.Kind == Client && c.Roles == nil && !b.isFirst(c) {
 			return names + ", or " + c.Name
 		}
 	}
