@@ -45,9 +45,10 @@ func (r *replay) deleteIfSkipping(
 	isAhead := consumer.IsAheadOf(stream)
 	r.mu.Lock()
 	wouldSkip := r.cursor.wouldSkip(stream, consumer)
+	hasOtherRead := r.cursor.hasOtherRead(consumer) // that program has checked it, and handled the new messages
 	r.mu.Unlock()
-	// Another program may have brought it there, and an interest stream would delete its backlog with it.
-	mayHaveSkipped := end.isSkippedBy(consumer) && stream.Config.Retention != jsapi.Interest
+	// An interest stream would delete its backlog with the consumer.
+	mayHaveSkipped := end.isSkippedBy(consumer) && !hasOtherRead && stream.Config.Retention != jsapi.Interest
 	if !isAhead && !wouldSkip && !mayHaveSkipped {
 		return consumer, nil
 	}

@@ -46,14 +46,18 @@ func readNumbers(t *testing.T, url, subject string, opts ...subscriber.ReplayOpt
 	return r
 }
 
+func (r *numberReader) numbers() []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.got)
+}
+
 // await waits for the last number of a range, and then wants the whole range, in order.
 func (r *numberReader) await(t *testing.T, from, to int) {
 	t.Helper()
 	var got, want []int
 	testenv.Eventually(t, fmt.Sprint("message ", to-1), func() bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		got = slices.DeleteFunc(slices.Clone(r.got), func(n int) bool { return n < from })
+		got = slices.DeleteFunc(r.numbers(), func(n int) bool { return n < from })
 		return slices.Contains(got, to-1)
 	})
 	for n := from; n < to; n++ {
@@ -190,6 +194,45 @@ func TestPowerLossOfACluster(t *testing.T) {
 	}
 }
 
+// The newest message that a worker knows is seldom the stream's last one. A request for it would download it again.
+func TestElectionCostsNoMessageRequest(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	options := make([]server.Options, 3)
+	for i := range options {
+		options[i] = server.Options{JetStream: true, StoreDir: t.TempDir()}
+	}
+	servers := natsserver.StartCluster(t, options...)
+	testenv.Eventually(t, "a leader with all peers", func() bool {
+		return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
+	})
+	pub := connectPublisher(t, urlOf(servers[0]), publisher.Config{})
+	testenv.MustGet[publisher.StreamConfig](t)(pub.EnsureStream(within(t), publisher.StreamConfig{Name: "S", Subjects: []string{"s.*"}, Replicas: 3}))
+	spy := connect(t, urlOf(servers[0]), subscriber.Config{})
+	requests := testenv.MustGet[*subscriber.Subscription](t)(spy.Subscribe("$JS.API.STREAM.MSG.GET.S"))
+	testenv.Must(t, spy.Flush(within(t)))
+	r := readNumbers(t, urlOf(servers[0]), "s.a", subscriber.Workers("w"))
+	store := func(subject, number string) {
+		testenv.MustGet[publisher.Stored](t)(pub.Store(within(t), subject, []byte(number)))
+	}
+	store("s.a", "0")
+	store("s.b", "-1")
+	testenv.Eventually(t, "the first job", func() bool { return slices.Contains(r.numbers(), 0) })
+
+	leader := func() int {
+		return slices.IndexFunc(servers, func(s *server.Server) bool { return s.JetStreamIsConsumerLeader("$G", "S", "w") })
+	}
+	before := leader()
+	testenv.MustGet[*publisher.Msg](t)(pub.Request(within(t), "$JS.API.CONSUMER.LEADER.STEPDOWN.S.w", nil))
+	testenv.Eventually(t, "another leader", func() bool { now := leader(); return now >= 0 && now != before })
+	store("s.a", "1")
+	testenv.Eventually(t, "the next job", func() bool { return slices.Contains(r.numbers(), 1) })
+	testenv.Must(t, spy.Flush(within(t)))
+	if n := requests.Pending(); n > 0 {
+		t.Errorf("the worker has requested %d messages", n)
+	}
+}
+
 func TestRestoreOfTheBroker(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
@@ -212,6 +255,41 @@ func TestRestoreOfTheBroker(t *testing.T) {
 			r.await(t, 100, 108)
 			r.wantNoProof(t)
 		})
+	}
+}
+
+// The first program that returns handles the new messages. The second one must not take the consumer back to them.
+func TestSharedDurableRepeatsNothingAfterALostEnd(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	b := startStreaming(t, keepInBroker)
+	b.add(t, "S", nil, "a")
+	b.store(t, "a", 0, 3)
+	archive := b.backUp(t, connect(t, b.url, subscriber.Config{}), "S")
+	late := readNumbers(t, b.url, "a", orderedReaders["Durable"]...)
+	b.store(t, "a", 10, 15)
+	late.await(t, 10, 15)
+	early := readNumbers(t, b.url, "a", orderedReaders["Durable"]...)
+
+	late.shut()
+	early.shut()
+	b.restart(t)
+	b.restore(t, "S", archive)
+	b.store(t, "a", 100, 108)
+	early.let()
+	early.await(t, 100, 108)
+	late.let()
+	late.events.NextThat(t, "the report of the lost end", func(e subscriber.Event) bool {
+		return e.Kind == subscriber.EventCaughtUp && e.Err != nil
+	})
+	b.store(t, "a", 108, 109)
+	var got []int
+	testenv.Eventually(t, "the last message", func() bool {
+		got = slices.Concat(early.numbers(), late.numbers()[5:])
+		return slices.Contains(got, 108)
+	})
+	if len(got) != 9 {
+		t.Errorf("the programs got %v, want 100 to 108 once", got)
 	}
 }
 
