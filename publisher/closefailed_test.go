@@ -2,6 +2,7 @@ package publisher_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -85,5 +86,20 @@ func TestCloseDeliversABatchBetweenFailedRequests(t *testing.T) {
 		failRequests(t, j, 300, 100)
 		time.AfterFunc(20*time.Second, func() { j.broker.Thaw(t) })
 		testenv.Must(t, j.Close())
+	})
+}
+
+// Close need not wait for the confirmation of so small a message, but it must send it.
+func TestCloseSendsOneMessageAfterFailedRequests(t *testing.T) {
+	runJob(t, publisher.Config{}, func(t *testing.T, j *job) {
+		j.broker.Freeze(t)
+		j.events.Nth(t, publisher.EventLost, 1)
+		failRequests(t, j, 300, 100)
+		testenv.Must(t, j.Publish(t.Context(), "orders", nil))
+		time.AfterFunc(20*time.Second, func() { j.broker.Thaw(t) })
+		err := j.Close()
+		if unsent, isUnsent := errors.AsType[*publisher.UnsentError](err); isUnsent && unsent.Queued.Messages > 0 {
+			t.Error(err)
+		}
 	})
 }

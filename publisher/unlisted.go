@@ -23,12 +23,16 @@ const (
 // these, "not listed" is no proof of a missing stream.
 type unlisted struct {
 	examples []string
+	isExact  bool // the stream was deleted, so an example stands only for itself
 	// The first and the latest failed attempt since the stream's last ack. All messages share this wait.
 	failedSince, failedAt time.Time
 	servedAt              time.Time // when the API has last shown that the stream is not away
 }
 
 func (u *unlisted) resembles(subj string) bool {
+	if u.isExact {
+		return slices.Contains(u.examples, subj)
+	}
 	first, _, _ := subject.Cut(subj)
 	return slices.ContainsFunc(u.examples, func(example string) bool {
 		other, _, _ := subject.Cut(example)
@@ -38,7 +42,7 @@ func (u *unlisted) resembles(subj string) bool {
 
 // recordAck is for a subject that is not listed yet.
 func (u *unlisted) recordAck(subj string) {
-	u.failedSince = time.Time{}
+	u.failedSince, u.isExact = time.Time{}, false
 	if len(u.examples) < maxKnownSubjects && !u.resembles(subj) {
 		u.examples = append(u.examples, strings.Clone(subj))
 	}
