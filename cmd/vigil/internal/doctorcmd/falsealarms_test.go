@@ -66,6 +66,30 @@ func TestPageAfterAHangOfAServerWithTLSFirst(t *testing.T) {
 	})
 }
 
+// On a slow link, the login times out, and only this check follows.
+func TestHealthyServerWithTLSFirstDoesNotHang(t *testing.T) {
+	t.Parallel()
+	natsserver.Need(t, "2.11", "handshake_first")
+	ca := pki.New(t)
+	cert, key := ca.Write(ca.Issue("localhost"))
+	s := startServer(t, "n1", fmt.Sprintf("tls {cert_file: %q, key_file: %q, timeout: 600, handshake_first: true}", cert, key))
+	if acceptsAndHangs(t.Context(), s.Addr().String(), testenv.Patience, true) {
+		t.Error("a healthy server hangs")
+	}
+}
+
+func TestPageWithAStandbyOutsideTheCluster(t *testing.T) {
+	t.Parallel()
+	n1, _ := startPairWith(t, accounts("", ""), accounts("", ""))
+	standby := startServer(t, "standby", accounts("", ""))
+	page := connectDoctor(t, "", as("app", n1)+" -s "+standby.ClientURL())
+	awaitOK(t, page)
+	awaitOK(t, page)
+	if !page.previous.HasServer("n1") {
+		t.Error("the doctor is not connected to the cluster")
+	}
+}
+
 // The subscriber gets a request for the streams, and never answers it.
 func TestPageWithALeafNodeAndNoJetStream(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,7 @@ package doctorcmd
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -15,14 +16,17 @@ import (
 // meetPeers finds the other servers of the cluster by their addresses. An ordinary user cannot read the routes, and
 // a request to all servers shows neither one that hangs, nor all others after a reload.
 func (src *sources) meetPeers(ctx context.Context, snapshot *doctor.Snapshot) {
-	servers := client.OfPublisher(src.pub).OtherServers()
+	home := client.OfPublisher(src.pub)
+	servers, cluster := home.OtherServers(), home.ServerCluster()
+	// --server may also have a standby server outside the cluster, which gets none of the doctor's requests.
+	isOutside := func(p *peer) bool { return p.serverName != "" && p.cluster != cluster }
 	src.tracing.setOthers(servers[:min(len(servers), maxPeers)])
 	timeout := src.flags.timeout / 5 // servers often announce addresses that cannot be reached
 	var logins sync.WaitGroup
 	for _, p := range src.tracing.others {
 		// A restart can change the name, and an address in --server stays after its server is removed.
-		isMissing := src.subject == "" && !snapshot.HasServer(p.serverName)
-		logins.Go(func() { p.meet(ctx, timeout, isMissing) }) // ends after three timeouts; meetPeers waits for it below
+		isMissing := src.subject == "" && !snapshot.HasServer(p.serverName) && !isOutside(p)
+		logins.Go(func() { p.meet(ctx, timeout, isMissing, src.conn.IsTLSFirst()) }) // ends after three timeouts; meetPeers waits for it below
 	}
 	logins.Wait()
 	for _, p := range src.tracing.others {
@@ -31,15 +35,15 @@ func (src *sources) meetPeers(ctx context.Context, snapshot *doctor.Snapshot) {
 			snapshot.AddHungServer(p.address, p.serverName)
 		case !p.downSince.IsZero():
 			snapshot.AddStoppedServer(p.address, p.downSince)
-		case p.serverName != "":
+		case p.serverName != "" && !isOutside(p):
 			snapshot.Met = append(snapshot.Met, p.serverName)
 		}
 	}
 }
 
 // meet logs in to learn the server's name, unless that is known and not missing. If a login has timed out, it finds out
-// whether the server hangs, once for each report. Only a login ends a hang with TLS first, where a healthy server is silent, too.
-func (p *peer) meet(ctx context.Context, timeout time.Duration, isMissing bool) {
+// whether the server hangs, once for each report.
+func (p *peer) meet(ctx context.Context, timeout time.Duration, isMissing, isTLSFirst bool) {
 	if (p.serverName == "" || isMissing || p.hangs) && p.isDue() {
 		loginCtx, cancel := context.WithTimeout(ctx, timeout)
 		p.failure = nil
@@ -51,7 +55,7 @@ func (p *peer) meet(ctx context.Context, timeout time.Duration, isMissing bool) 
 	}
 	if p.mayHang {
 		p.mayHang = false
-		p.hangs = acceptsAndHangs(ctx, p.address, timeout)
+		p.hangs = acceptsAndHangs(ctx, p.address, timeout, isTLSFirst)
 	}
 	switch {
 	case !p.isGiven || p.failure == nil || p.failure.Cause != doctor.TraceUnreachable || p.hangs || accepts(ctx, p.address, timeout):
@@ -72,14 +76,20 @@ func accepts(ctx context.Context, address string, timeout time.Duration) bool {
 	return err == nil
 }
 
-// acceptsAndHangs reports whether the address accepts a connection, and then sends nothing.
-func acceptsAndHangs(ctx context.Context, address string, timeout time.Duration) bool {
+// acceptsAndHangs reports whether the address accepts a connection, and then sends nothing. With TLS first, a healthy
+// server only answers a handshake. Any answer is enough, so that needs no certificates.
+func acceptsAndHangs(ctx context.Context, address string, timeout time.Duration, isTLSFirst bool) bool {
 	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
 	_ = conn.SetReadDeadline(time.Now().Add(timeout)) // a TCP connection has deadlines
-	_, err = conn.Read(make([]byte, 1))
+	if isTLSFirst {
+		host, _, _ := net.SplitHostPort(address)
+		err = tls.Client(conn, &tls.Config{ServerName: host}).Handshake()
+	} else {
+		_, err = conn.Read(make([]byte, 1))
+	}
 	return errors.Is(err, os.ErrDeadlineExceeded)
 }

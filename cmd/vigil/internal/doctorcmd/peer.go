@@ -27,6 +27,7 @@ type peer struct {
 	mayRetry bool // a report that needs the trace does not wait for peerRetry
 
 	serverName string // from the latest login
+	cluster    string // from the latest login
 	hangs      bool   // it accepts connections, and sends nothing
 	mayHang    bool   // meet must check that
 
@@ -75,8 +76,11 @@ func (p *peer) open(ctx context.Context) error {
 		return err
 	}
 	p.serverName, p.hangs, p.mayHang = sub.Status().ServerName, false, false
-	p.tracer, err = newTracer(sub, p.inboxPrefix)
-	return err
+	if p.tracer, err = newTracer(sub, p.inboxPrefix); err != nil {
+		return err
+	}
+	p.cluster = p.tracer.client.ServerCluster()
+	return nil
 }
 
 // fail records the error of an attempt with ctx. Call it before close.

@@ -118,7 +118,7 @@ func (w *requestWatch) explain(err error) error {
 // cheap request. If it answers that, its other requests have no limit of silence.
 func (s *silence) watchedAsk(conn overdue.Conn, ask doctor.Ask) doctor.Ask {
 	after := func(d time.Duration, f func()) func() { return overdue.AfterFunc(conn, d, f) }
-	askWithLimit := func(ctx context.Context, m doctor.Message, isAlive func(context.Context) bool) ([][]byte, error) {
+	askWithLimit := func(ctx context.Context, ask doctor.Ask, m doctor.Message, isAlive func(context.Context) bool) ([][]byte, error) {
 		w, err := s.watch(ctx, m.Subject, after, isAlive)
 		if err != nil {
 			return nil, err
@@ -129,12 +129,12 @@ func (s *silence) watchedAsk(conn overdue.Conn, ask doctor.Ask) doctor.Ask {
 	}
 	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
 		if strings.HasPrefix(m.Subject, "$JS.") {
-			return askWithLimit(ctx, m, nil)
+			return askWithLimit(ctx, askAgainAfter(s.limit/2, after, ask), m, nil)
 		}
 		rest, isForServers := strings.CutPrefix(m.Subject, serverRequests)
 		id, _, _ := strings.Cut(rest, ".")
 		if _, hasAnswered := s.answered.Load(id); isForServers && id != "PING" && !hasAnswered {
-			_, err := askWithLimit(ctx, doctor.Message{Subject: serverRequests + id + ".VARZ"}, func(ctx context.Context) bool {
+			_, err := askWithLimit(ctx, ask, doctor.Message{Subject: serverRequests + id + ".VARZ"}, func(ctx context.Context) bool {
 				_, err := ask(ctx, doctor.Message{Subject: serverRequests + id + ".STATSZ"}) // nats-server has a separate queue for STATSZ
 				return err == nil
 			})
@@ -144,6 +144,29 @@ func (s *silence) watchedAsk(conn overdue.Conn, ask doctor.Ask) doctor.Ask {
 			s.answered.Store(id, true)
 		}
 		return ask(ctx, m)
+	}
+}
+
+// askAgainAfter returns an Ask that sends a second copy of a request without an answer, and returns the first result.
+// A cluster delays a list by 4 s if it is just creating or deleting an element. The next list is mostly complete at once.
+func askAgainAfter(d time.Duration, after afterFunc, ask doctor.Ask) doctor.Ask {
+	type result struct {
+		answers [][]byte
+		err     error
+	}
+	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
+		results := make(chan result, 2)
+		send := func() {
+			go func() { // ends with ctx; nothing waits for the slower one
+				answers, err := ask(ctx, m)
+				results <- result{answers, err}
+			}()
+		}
+		send()
+		stop := after(d, send)
+		defer stop()
+		first := <-results
+		return first.answers, first.err
 	}
 }
 

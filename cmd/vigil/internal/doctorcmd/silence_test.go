@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -115,6 +116,34 @@ func TestSilenceOverNATS(t *testing.T) {
 					_, err := ask(t.Context(), doctor.Message{Subject: serverRequests + "N.CONNZ"})
 					return err
 				})
+			})
+		})
+	}
+}
+
+func TestSlowListIsRequestedAgain(t *testing.T) {
+	for name, tc := range map[string]struct {
+		delays       []time.Duration // of the copies
+		wantRequests int
+		wantTime     time.Duration
+	}{
+		"quick":            {[]time.Duration{0}, 1, 0},
+		"a new element":    {[]time.Duration{4 * time.Second, 0}, 2, time.Second},
+		"only a long list": {[]time.Duration{1500 * time.Millisecond, 1500 * time.Millisecond}, 2, 1500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var requests atomic.Int32
+				ask := askAgainAfter(time.Second, plainTimer, func(ctx context.Context, _ doctor.Message) ([][]byte, error) {
+					return [][]byte{[]byte("list")}, wait.For(ctx, tc.delays[requests.Add(1)-1])
+				})
+				began := time.Now()
+				answers, err := ask(t.Context(), doctor.Message{Subject: doctor.StreamListAPI})
+				took := time.Since(began)
+				time.Sleep(time.Minute)
+				if err != nil || len(answers) != 1 || took != tc.wantTime || int(requests.Load()) != tc.wantRequests {
+					t.Errorf("%q, %v, after %v and %d requests", answers, err, took, requests.Load())
+				}
 			})
 		})
 	}
