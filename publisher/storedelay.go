@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/internal/base/moment"
 	"vigil/internal/base/units"
 )
 
@@ -26,10 +27,10 @@ func (r *refusal) Error() string {
 func (r *refusal) Unwrap() error { return r.answer }
 
 // recordDelay records why an attempt of r has failed, and returns the error for the event.
-func (q *storeQueue) recordDelay(r *retry, why error) error {
+func (q *storeQueue) recordDelay(r *retry, subject string, why error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	r.why = why
+	r.why, q.lastDelayed = why, subject
 	if _, isRefusal := errors.AsType[*refusal](why); !isRefusal {
 		return why
 	}
@@ -37,24 +38,14 @@ func (q *storeQueue) recordDelay(r *retry, why error) error {
 		"so call Store if the order matters", why, units.Count(q.list.tally.Messages, "message"))
 }
 
-// oldestRetry returns the retry that has had a reason to wait for the longest time, or nil. The caller holds mu.
-func (q *storeQueue) oldestRetry() (oldest *retry) {
-	for _, r := range q.retries {
-		if r.why != nil && (oldest == nil || r.began.Before(oldest.began)) {
-			oldest = r
-		}
-	}
-	return oldest
-}
-
 // explainWait adds to the error of a context why s has no result. It does not wrap that reason, which would look like a
 // result. The caller holds mu.
 func (q *storeQueue) explainWait(s *PendingStore, ctxErr error) error {
 	r := q.findRetry(s)
 	if r == nil || r.why == nil {
-		r = q.oldestRetry()
+		r = q.retries[q.lastDelayed] // a search would delay a program that calls Wait for thousands of messages
 	}
-	if r == nil {
+	if r == nil || r.why == nil {
 		return ctxErr
 	}
 	return fmt.Errorf("%w; %s waiting to be stored: %v", ctxErr, units.Count(q.list.tally.Messages, "message"), r.why)
@@ -64,8 +55,10 @@ func (q *storeQueue) explainWait(s *PendingStore, ctxErr error) error {
 func (q *storeQueue) Waiting() (messages int64, stuckSince time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if r := q.oldestRetry(); r != nil {
-		stuckSince = r.began
+	for _, r := range q.retries {
+		if r.why != nil {
+			stuckSince = moment.First(stuckSince, r.began)
+		}
 	}
 	return q.list.tally.Messages, stuckSince
 }

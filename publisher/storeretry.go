@@ -164,7 +164,7 @@ func (q *storeQueue) startRetry(l *lane, s *PendingStore, began time.Time) {
 		defer q.mu.Unlock()
 		return len(l.parked) > 0
 	}
-	call.recordDelay = func(why error) error { return q.recordDelay(r, why) }
+	call.recordDelay = func(why error) error { return q.recordDelay(r, s.subject, why) }
 	r.cancel = cancel
 	l.running++
 	go func() { // Ends with its result, or in rewind. Nothing waits for it.

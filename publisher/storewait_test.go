@@ -151,3 +151,20 @@ func TestStreamWithoutAcks(t *testing.T) {
 		}
 	})
 }
+
+// Such a stream acks a second copy, so its silence means that its leader hangs.
+func TestReplicatedStreamWithoutAcksOutlastsAHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, isSilent := brokertest.Start(t, brokertest.Config{}), new(atomic.Bool)
+		serve(t, b, jsapi.StreamInfoOf("PARTS"), func(m *subscriber.Msg) {
+			_ = m.Respond(t.Context(), []byte(`{"config":{"name":"PARTS","subjects":["parts.*"],"no_ack":true,"num_replicas":3}}`))
+		})
+		playMappedStream(t, b, "parts.*", isSilent)
+		pub := connectTo(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
+		testenv.MustGet[publisher.Stored](t)(pub.Store(withinAMinute(t), "parts.first", nil))
+		isSilent.Store(true)
+		time.AfterFunc(12*time.Second, func() { isSilent.Store(false) })
+		storeNew(t, pub, 0, 10)
+		testenv.Must(t, pub.Flush(withinAMinute(t)))
+	})
+}

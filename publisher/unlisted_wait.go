@@ -39,7 +39,7 @@ func (c *storeCall) giveUp(ctx context.Context, why error) (pause time.Duration,
 		return storeRetryWait, reason, nil
 	}
 	return 0, nil, fmt.Errorf("publisher: store %s: %w, or stream %.100s is away, and the message may be stored there; that stream gets similar "+
-		"subjects through a mapping or an import, and was awaited for %.0f s; check the subject, and that stream",
+		"subjects through a mapping or an import, or beyond a leaf connection, and was awaited for %.0f s; check the subject, and that stream",
 		subject, ErrNoStream, stream, maxUnlistedWait.Seconds())
 }
 
