@@ -48,7 +48,7 @@ func (r *replay) deleteIfSkipping(
 	hasOtherRead := r.cursor.hasOtherRead(consumer) // that program has checked it, and handled the new messages
 	r.mu.Unlock()
 	// An interest stream would delete its backlog with the consumer.
-	mayHaveSkipped := end.isSkippedBy(consumer) && !hasOtherRead && stream.Config.Retention != jsapi.Interest
+	mayHaveSkipped := end.isSkippedBy(consumer, stream) && !hasOtherRead && stream.Config.Retention != jsapi.Interest
 	if !isAhead && !wouldSkip && !mayHaveSkipped {
 		return consumer, nil
 	}

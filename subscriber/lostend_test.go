@@ -343,3 +343,48 @@ func TestStartsWithoutProgressAreReported(t *testing.T) {
 		}
 	})
 }
+
+// In a cluster, a stream in memory and its consumer return empty after a restart of their server.
+func TestRestartOfAStreamInMemoryIsNoSkip(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	options := make([]server.Options, 3)
+	for i := range options {
+		options[i] = server.Options{Port: testenv.Port(t), JetStream: true, StoreDir: t.TempDir()}
+	}
+	servers := natsserver.StartCluster(t, options...)
+	testenv.Eventually(t, "a leader with all peers", func() bool {
+		return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
+	})
+	admin := connectPublisher(t, urlOf(servers[0]), publisher.Config{})
+	config := []byte(`{"name":"S","subjects":["a"],"storage":"memory"}`)
+	testenv.MustGet[*publisher.Msg](t)(admin.Request(within(t), "$JS.API.STREAM.CREATE.S", config))
+	admin.Close()
+	host := slices.IndexFunc(servers, func(s *server.Server) bool { return s.JetStreamIsStreamLeader("$G", "S") })
+	other := urlOf(servers[(host+1)%3])
+	pub := connectPublisher(t, other, publisher.Config{})
+	store := func(from, to int) {
+		for n := from; n < to; n++ {
+			testenv.MustGet[publisher.Stored](t)(pub.Store(within(t), "a", []byte(strconv.Itoa(n))))
+		}
+	}
+	first := readNumbers(t, urlOf(servers[host]), "a", subscriber.Durable("d"))
+	store(0, 3)
+	first.await(t, 0, 3)
+
+	first.shut()
+	natsserver.Stop(servers[host])
+	natsserver.Start(t, options[host])
+	store(100, 108)
+	successor := connect(t, other, subscriber.Config{})
+	orders := testenv.MustGet[*subscriber.Subscription](t)(successor.Subscribe("a", subscriber.Replay(subscriber.Durable("d"))))
+	handleAll(t, orders)
+	testenv.Eventually(t, "the end of the backlog", func() bool { n, isKnown := orders.Backlog(); return n == 0 && isKnown })
+	testenv.Must(t, successor.Drain(within(t)))
+	store(108, 109)
+	first.let()
+	first.await(t, 108, 109)
+	if got := first.numbers(); len(got) != 4 {
+		t.Errorf("got %v, want none of the successor's messages", got)
+	}
+}
