@@ -4,8 +4,10 @@ package doctorcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -98,20 +100,28 @@ func TestPageWaitsOnlyOnceForASlowRequest(t *testing.T) {
 		refreshAfter := func(pause, wantWait time.Duration, wantAnswers int, wantErr error) {
 			t.Helper()
 			time.Sleep(pause)
+			var requests sync.WaitGroup
 			for _, m := range []doctor.Message{
 				{Subject: doctor.StreamListAPI, Data: `{"offset":0}`},
 				{Subject: doctor.StreamListAPI, Data: `{"offset":256}`},
 				{Subject: "$JS.API.CONSUMER.LIST.orders"},
 			} {
+				wantWait, wantAnswers, wantErr := wantWait, wantAnswers, wantErr
 				if m.Subject != doctor.StreamListAPI && wantAnswers > 0 { // old consumers would look stuck
 					wantAnswers, wantErr = 0, errSilent
 				}
-				began := time.Now()
-				answers, err := ask(t.Context(), m)
-				if time.Since(began) != wantWait || len(answers) != wantAnswers || err != wantErr {
-					t.Fatalf("%v, after %v: %q, %v", m, time.Since(began), answers, err)
+				if m.Subject == doctor.StreamListAPI && wantWait > 0 { // for the repeat
+					wantWait += repeatWait
 				}
+				requests.Go(func() {
+					began := time.Now()
+					answers, err := ask(t.Context(), m)
+					if time.Since(began) != wantWait || len(answers) != wantAnswers || err != wantErr {
+						t.Errorf("%v, after %v: %q, %v", m, time.Since(began), answers, err)
+					}
+				})
 			}
+			requests.Wait()
 			synctest.Wait()
 		}
 		refreshAfter(0, limit, 0, errSilent)
@@ -120,4 +130,35 @@ func TestPageWaitsOnlyOnceForASlowRequest(t *testing.T) {
 		delay = 0
 		refreshAfter(time.Minute, 0, 0, nil) // not the old one
 	})
+}
+
+// A cluster's list is slow if it meets a stream that is being created or deleted.
+func TestPageRepeatsASlowListAtOnce(t *testing.T) {
+	for name, tc := range map[string]struct {
+		delay        time.Duration // of the repeat
+		err, wantErr error
+	}{
+		"answered":      {},
+		"no leader yet": {delay: 500 * time.Millisecond},
+		"slow again":    {delay: 4 * time.Second, wantErr: errSilent},
+		"failed":        {err: errors.New("the connection is closed"), wantErr: errSilent},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				repeats := 0
+				failed := failedRequests{askPatiently: func(context.Context, doctor.Message) ([][]byte, error) {
+					repeats++
+					time.Sleep(tc.delay)
+					return [][]byte{[]byte("list")}, tc.err
+				}}
+				ask := failed.avoid(func(context.Context, doctor.Message) ([][]byte, error) { return nil, errSilent }, nil)
+				answers, err := ask(t.Context(), doctor.Message{Subject: doctor.StreamListAPI})
+				time.Sleep(repeatTimeout)
+				synctest.Wait()
+				if err != tc.wantErr || (len(answers) == 1) != (err == nil) || repeats != 1 {
+					t.Errorf("%q, %v, after %d repeats", answers, err, repeats)
+				}
+			})
+		})
+	}
 }

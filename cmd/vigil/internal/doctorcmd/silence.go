@@ -128,8 +128,11 @@ func (s *silence) watchedAsk(conn overdue.Conn, ask doctor.Ask) doctor.Ask {
 		return answers, w.explain(err)
 	}
 	return func(ctx context.Context, m doctor.Message) ([][]byte, error) {
-		if strings.HasPrefix(m.Subject, "$JS.") {
+		if strings.HasPrefix(m.Subject, doctor.ConsumerListAPI) { // a copy of the longer list of streams could fill a slow route
 			return askWithLimit(ctx, askAgainAfter(s.limit/2, after, ask), m, nil)
+		}
+		if strings.HasPrefix(m.Subject, "$JS.") {
+			return askWithLimit(ctx, ask, m, nil)
 		}
 		rest, isForServers := strings.CutPrefix(m.Subject, serverRequests)
 		id, _, _ := strings.Cut(rest, ".")

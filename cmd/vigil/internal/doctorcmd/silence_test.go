@@ -138,7 +138,7 @@ func TestSlowListIsRequestedAgain(t *testing.T) {
 					return [][]byte{[]byte("list")}, wait.For(ctx, tc.delays[requests.Add(1)-1])
 				})
 				began := time.Now()
-				answers, err := ask(t.Context(), doctor.Message{Subject: doctor.StreamListAPI})
+				answers, err := ask(t.Context(), doctor.Message{Subject: doctor.ConsumerListAPI + "orders"})
 				took := time.Since(began)
 				time.Sleep(time.Minute)
 				if err != nil || len(answers) != 1 || took != tc.wantTime || int(requests.Load()) != tc.wantRequests {
