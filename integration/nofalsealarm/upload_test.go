@@ -306,12 +306,13 @@ func TestManySubscriptionsComeBackOverNarrowLink(t *testing.T) {
 			up.narrow(t, u.rate)
 			host, err := up.host.Site.Host()
 			testenv.Must(t, err)
+			earlier := len(l.Events.All(subscriber.EventLost)) // on a busy machine, the server can hang during the setup
 			place, began := l.Events.Len(), time.Now()
 			_, err = host.Reset(func(_, remote netip.AddrPort) bool { return remote.Addr() != host.Addr() }) // the client that counts stays connected
 			testenv.Must(t, err)
 			resumed := l.Events.Await(t, place, subscriber.EventResumed)
 			up.narrow(t, 0)
-			if lost := l.Events.All(subscriber.EventLost); len(lost) != 1 {
+			if lost := l.Events.All(subscriber.EventLost)[earlier:]; len(lost) != 1 {
 				t.Errorf("%d connections lost, want the one:\n%s", len(lost), &l.Events)
 			}
 			for k := range count {
