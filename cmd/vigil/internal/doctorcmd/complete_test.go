@@ -62,6 +62,19 @@ func (t *tamperer) pass(request string) damage {
 	return t.damage
 }
 
+// aimAt sets the request to damage, and forgets the earlier ones.
+func (t *tamperer) aimAt(request string, d damage) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.target, t.damage, t.answered = request, d, nil
+}
+
+func (t *tamperer) hasSeen(request string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Contains(t.answered, request)
+}
+
 func (t *tamperer) askOverNATS(ctx context.Context, m doctor.Message) ([][]byte, error) {
 	replies, err := t.ask(ctx, m)
 	if len(replies) == 0 {
@@ -173,8 +186,11 @@ func TestNoRequestMayFail(t *testing.T) {
 						tamperer := tamperWith(src)
 						for _, d := range []damage{withheld, refused, failed, cutShort} {
 							src.previous = doctor.Snapshot{} // a vanished server must not hide a missing rule
-							tamperer.target, tamperer.damage = request, d
-							if status, headline := result(t, src); status == ok {
+							tamperer.aimAt(request, d)
+							status, headline := result(t, src)
+							// A client is in the account $G until it has logged in. So the healthy run may have had further requests.
+							wasUnneeded := (strings.Contains(request, "$G") || strings.Contains(request, "%24G")) && !tamperer.hasSeen(request)
+							if status == ok && !wasUnneeded {
 								t.Errorf("%s: %s", d, headline)
 							}
 						}
