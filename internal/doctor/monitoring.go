@@ -149,6 +149,9 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 		if bytes.HasPrefix(reason, []byte("monitoring has no login")) { // Vigil's broker names the line to add
 			return "", fmt.Errorf("monitoring %s: %s: %#q", redactedURL, response.Status, bytes.TrimSpace(reason))
 		}
+		if response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden {
+			return "", fmt.Errorf("monitoring %s: %s: %w", redactedURL, response.Status, errBlocked)
+		}
 		return "", fmt.Errorf("monitoring %s: %s", redactedURL, response.Status)
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))

@@ -153,24 +153,30 @@ func (d *diagnosis) follow(account, subject string) {
 		// The server itself adds imports for its own services, such as $JS.API.
 		if i.Type == "service" && !i.Invalid && !isInternal(i.Local) && subjects.Overlap(cmp.Or(i.Local, i.Remote), subject) {
 			// The mappings of the exporting account apply to a request, too.
-			for _, request := range d.mapped(i.Account, d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote)) {
-				d.pass(i.Account, request, account+" imports the service")
+			renamed, exact := d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote)
+			for _, request := range d.mapped(i.Account, renamed) {
+				d.pass(i.Account, request, exact, account+" imports the service")
 			}
 		}
 	}
 	for _, importer := range slices.Sorted(maps.Keys(d.current.Accounts)) {
 		for _, i := range d.current.Accounts[importer].Imports {
 			if i.Type == "stream" && !i.Invalid && i.Account == account && subjects.Overlap(i.Remote, subject) {
-				d.pass(importer, d.rename(importer, subject, i.Remote, i.Local), "it imports them from "+account)
+				renamed, exact := d.rename(importer, subject, i.Remote, i.Local)
+				d.pass(importer, renamed, exact, "it imports them from "+account)
 			}
 		}
 	}
 }
 
-// pass reports that an import passes the messages to account, and follows them there.
-func (d *diagnosis) pass(account, subject, why string) {
-	d.addOnce(Finding{Kind: kindMapping, Remedy: "subscribers in that account need this subject",
-		Text: fmt.Sprintf("the messages arrive in account %s as %s: %s", printable(account), printable(subject), printableUpTo(why, maxLabel))})
+// pass reports that an import passes the messages to account, and follows them there. If exact is false, subject is a guess.
+func (d *diagnosis) pass(account, subject string, exact bool, why string) {
+	as, remedy := "as", "subscribers in that account need this subject"
+	if !exact {
+		as, remedy = "perhaps as", "subscribers in that account need the new subject: look it up in the import's rule"
+	}
+	d.addOnce(Finding{Kind: kindMapping, Remedy: remedy,
+		Text: fmt.Sprintf("the messages arrive in account %s %s %s: %s", printable(account), as, printable(subject), printableUpTo(why, maxLabel))})
 	d.follow(account, subject)
 }
 
@@ -181,16 +187,16 @@ func (d *diagnosis) addOnce(f Finding) {
 	}
 }
 
-// rename returns the subject with which an import passes the messages to account. If that is a guess, neither the
-// presence nor the absence of a subscriber to it is proof.
-func (d *diagnosis) rename(account, subject, from, to string) string {
-	renamed, exact := rename(subject, from, to)
+// rename returns the subject with which an import passes the messages to account. If exact is false, it is a guess:
+// neither the presence nor the absence of a subscriber to it is proof.
+func (d *diagnosis) rename(account, subject, from, to string) (renamed string, exact bool) {
+	renamed, exact = rename(subject, from, to)
 	if !exact {
-		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: "run vigil doctor SUBJECT with the new subject and its --account; or " + useProbe})
+		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: "run vigil doctor SUBJECT with the new subject and its --account"})
 		anyOrder, _ := rename(from, from, to)
 		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})
 	}
-	return renamed
+	return renamed, exact
 }
 
 // mappingVariants returns the different ways in which the servers map published.

@@ -50,6 +50,7 @@ const (
 	TraceUnanswered
 	TraceUnreachable
 	traceNoAddress
+	traceNotOnPage
 )
 
 // Tracing has the results of the traces at all servers.

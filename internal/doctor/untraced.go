@@ -21,6 +21,7 @@ var traceRemedies = [...]string{
 	TraceUnanswered:     "try again with a longer --timeout",
 	TraceUnreachable:    "pass a URL of each server that works from here (--server URL,URL), and a longer --timeout on a slow link",
 	traceNoAddress:      "pass the URL of each server, not of a load balancer: --server URL,URL",
+	traceNotOnPage:      runDoctor,
 }
 
 // MayHavePeers reports whether an ordinary user's snapshot has a sign of a second server.
