@@ -66,14 +66,7 @@ func storeInOutage(t *testing.T, pub *publisher.Publisher, delays <-chan error, 
 // The leader has seen the message's ID, but cannot store it. nats-server 2.10 acks the second attempt with the sequence 0.
 func TestStoreInAClusterWithoutItsMajority(t *testing.T) {
 	t.Parallel()
-	options := make([]server.Options, 3)
-	for i := range options {
-		options[i] = server.Options{JetStream: true, StoreDir: t.TempDir()}
-	}
-	servers := natsserver.StartCluster(t, options...)
-	testenv.Eventually(t, "a leader with all peers", func() bool {
-		return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
-	})
+	servers, options := natsserver.StartStreamCluster(t)
 	admin, _ := connectWithDelays(t, servers[0])
 	_, err := admin.EnsureStream(t.Context(), publisher.StreamConfig{Name: "orders", Replicas: 3})
 	testenv.Must(t, err)

@@ -135,19 +135,9 @@ func TestPowerLossOfNATSServer(t *testing.T) {
 func TestPowerLossOfACluster(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	options := make([]server.Options, 3)
-	for i := range options {
-		options[i] = server.Options{Port: testenv.Port(t), JetStream: true, StoreDir: t.TempDir()}
-	}
-	servers := natsserver.StartCluster(t, options...)
+	servers, options := natsserver.StartStreamCluster(t)
 	b := &streaming{url: urlOf(servers[0])}
-	awaitLeader := func(stream string) {
-		testenv.Eventually(t, "a leader with all peers", func() bool {
-			return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) }) &&
-				slices.ContainsFunc(servers, func(s *server.Server) bool { return stream == "" || s.JetStreamIsStreamLeader("$G", stream) })
-		})
-		b.pub = connectPublisher(t, b.url, publisher.Config{})
-	}
+	b.pub = connectPublisher(t, b.url, publisher.Config{})
 	restartAll := func(meanwhile func(*server.Options)) {
 		b.pub.Close()
 		for i, s := range servers {
@@ -157,14 +147,17 @@ func TestPowerLossOfACluster(t *testing.T) {
 		for i := range servers {
 			servers[i] = natsserver.Start(t, options[i])
 		}
-		awaitLeader("S")
+		natsserver.AwaitLeader(t, servers)
+		testenv.Eventually(t, "the stream's leader", func() bool {
+			return slices.ContainsFunc(servers, func(s *server.Server) bool { return s.JetStreamIsStreamLeader("$G", "S") })
+		})
+		b.pub = connectPublisher(t, b.url, publisher.Config{})
 	}
 	store := func(from, to int) {
 		for n := from; n < to; n++ {
 			testenv.MustGet[publisher.Stored](t)(b.pub.Store(within(t), "a", []byte(strconv.Itoa(n))))
 		}
 	}
-	awaitLeader("")
 	testenv.MustGet[publisher.StreamConfig](t)(b.pub.EnsureStream(within(t), publisher.StreamConfig{Name: "S", Subjects: []string{"a"}, Replicas: 3}))
 	store(0, 3)
 	readers := []*numberReader{readNumbers(t, b.url, "a", subscriber.Durable("old"))}
@@ -198,14 +191,7 @@ func TestPowerLossOfACluster(t *testing.T) {
 func TestElectionCostsNoMessageRequest(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	options := make([]server.Options, 3)
-	for i := range options {
-		options[i] = server.Options{JetStream: true, StoreDir: t.TempDir()}
-	}
-	servers := natsserver.StartCluster(t, options...)
-	testenv.Eventually(t, "a leader with all peers", func() bool {
-		return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
-	})
+	servers, _ := natsserver.StartStreamCluster(t)
 	pub := connectPublisher(t, urlOf(servers[0]), publisher.Config{})
 	testenv.MustGet[publisher.StreamConfig](t)(pub.EnsureStream(within(t), publisher.StreamConfig{Name: "S", Subjects: []string{"s.*"}, Replicas: 3}))
 	spy := connect(t, urlOf(servers[0]), subscriber.Config{})
@@ -348,14 +334,7 @@ func TestStartsWithoutProgressAreReported(t *testing.T) {
 func TestRestartOfAStreamInMemoryIsNoSkip(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	options := make([]server.Options, 3)
-	for i := range options {
-		options[i] = server.Options{Port: testenv.Port(t), JetStream: true, StoreDir: t.TempDir()}
-	}
-	servers := natsserver.StartCluster(t, options...)
-	testenv.Eventually(t, "a leader with all peers", func() bool {
-		return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
-	})
+	servers, options := natsserver.StartStreamCluster(t)
 	admin := connectPublisher(t, urlOf(servers[0]), publisher.Config{})
 	config := []byte(`{"name":"S","subjects":["a"],"storage":"memory"}`)
 	testenv.MustGet[*publisher.Msg](t)(admin.Request(within(t), "$JS.API.STREAM.CREATE.S", config))

@@ -62,6 +62,26 @@ func StartCluster(t testing.TB, options ...server.Options) (servers []*server.Se
 	return servers
 }
 
+// StartStreamCluster starts three servers with JetStream, and waits for their leader. With its options, Start can start a
+// server again, at the same port and with the same files.
+func StartStreamCluster(t testing.TB) (servers []*server.Server, options []server.Options) {
+	t.Helper()
+	for range 3 {
+		options = append(options, server.Options{Port: testenv.Port(t), JetStream: true, StoreDir: t.TempDir()})
+	}
+	servers = StartCluster(t, options...)
+	AwaitLeader(t, servers)
+	return servers, options
+}
+
+// AwaitLeader waits until JetStream has a leader that knows all servers. Only then can a stream get a replica on each.
+func AwaitLeader(t testing.TB, servers []*server.Server) {
+	t.Helper()
+	testenv.Eventually(t, "a leader with all peers", func() bool {
+		return slices.ContainsFunc(servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(servers) })
+	})
+}
+
 // Run starts a nats-server without a log, and waits until it accepts clients. It is for processes that a test starts.
 func Run(o *server.Options) (*server.Server, error) {
 	// On a busy machine, a login can take longer than nats-server's 2 s.

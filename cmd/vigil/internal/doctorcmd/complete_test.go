@@ -129,9 +129,7 @@ func startStreamCluster(t *testing.T) *streamCluster {
 		c.options = append(c.options, *serverOptions(t, name, fmt.Sprintf("jetstream {store_dir: %q}", t.TempDir())+accounts("", "jetstream: enabled")))
 	}
 	c.servers = natsserver.StartCluster(t, c.options...)
-	testenv.Eventually(t, "a leader with all peers", func() bool {
-		return slices.ContainsFunc(c.servers, func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == len(c.servers) })
-	})
+	natsserver.AwaitLeader(t, c.servers)
 	nc := login(t, c.servers[0], "app")
 	subscribe(t, nc, "orders")
 	c.js = testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(testenv.Patience)))
