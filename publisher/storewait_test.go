@@ -10,10 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+
 	"vigil/broker/brokertest"
 	"vigil/internal/protocol/jsapi"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -167,4 +170,30 @@ func TestReplicatedStreamWithoutAcksOutlastsAHang(t *testing.T) {
 		storeNew(t, pub, 0, 10)
 		testenv.Must(t, pub.Flush(withinAMinute(t)))
 	})
+}
+
+// BenchmarkWaitAtAFullStream measures a Wait whose context has ended. Its time must not grow with the number of stuck subjects,
+// because a program may wait for each of its messages with one deadline.
+func BenchmarkWaitAtAFullStream(b *testing.B) {
+	for _, subjects := range []int{200, 20_000} {
+		b.Run(fmt.Sprint(subjects), func(b *testing.B) {
+			s := natsserver.Start(b, server.Options{JetStream: true, StoreDir: b.TempDir()})
+			pub := connect(b, s.ClientURL(), publisher.Config{OnEvent: func(publisher.Event) {}})
+			config := []byte(`{"name":"FULL","subjects":["full.*"],"max_msgs":1,"discard":"new"}`)
+			testenv.MustGet[*publisher.Msg](b)(pub.Request(within(b), "$JS.API.STREAM.CREATE.FULL", config))
+			var last *publisher.PendingStore
+			for i := range subjects {
+				last = testenv.MustGet[*publisher.PendingStore](b)(pub.StoreAsync(b.Context(), fmt.Sprint("full.", i), nil))
+			}
+			ended, cancel := context.WithCancel(b.Context())
+			cancel()
+			testenv.Eventually(b, "an error with the cause", func() bool {
+				_, err := last.Wait(ended)
+				return strings.Contains(fmt.Sprint(err), "waiting to be stored")
+			})
+			for b.Loop() {
+				_, _ = last.Wait(ended)
+			}
+		})
+	}
 }

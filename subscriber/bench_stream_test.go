@@ -52,6 +52,7 @@ func BenchmarkStream(b *testing.B) {
 		{"nats.go-written-acks", readWithWrittenAcks},
 		{"nats.go-acks", readWithAcks},
 		{"Workers", readWith(subscriber.Replay(subscriber.Workers("d")), subscriber.Concurrency(benchHandlers))},
+		{"Workers-ahead", readWith(subscriber.Replay(subscriber.Workers("d")), subscriber.FetchAhead(256))},
 		{"Workers-default", readWith(subscriber.Replay(subscriber.Workers("d")))},
 	}
 	for _, srv := range servers {
