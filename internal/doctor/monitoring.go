@@ -116,7 +116,7 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 	if err != nil {
 		return "", err
 	}
-	redactedURL := u.Redacted()
+	redactedURL := redact(*u)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(u.String(), "/")+"/"+path, nil)
 	if err != nil {
 		return "", fmt.Errorf("monitoring %s: %w", redactedURL, err)
@@ -198,4 +198,12 @@ func (s *Snapshot) addUnseenClusters() {
 	if len(unseen) > 0 {
 		s.addGap(units.Count(len(unseen), "other cluster")+": "+strings.Join(slices.Sorted(maps.Keys(unseen)), ", "), seeAllServers)
 	}
+}
+
+// redact returns u without its password. A login without a password is a token, so it is hidden, too.
+func redact(u url.URL) string {
+	if _, hasPassword := u.User.Password(); u.User != nil && !hasPassword {
+		u.User = url.User("xxxxx")
+	}
+	return u.Redacted()
 }

@@ -20,6 +20,10 @@ type Account struct {
 	Imports  []Import                 `json:"imports"`
 }
 
+func (a Account) hasMappingFor(subject string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(a.Mappings)), func(from string) bool { return subjects.Overlap(from, subject) })
+}
+
 // Import is a subject of another account. The messages of a stream import come from that account. The
 // requests of a service import go there.
 type Import struct {
@@ -36,10 +40,10 @@ const maxTargets = 64
 
 // findTargets sets d.targets.
 func (d *diagnosis) findTargets() {
-	d.targets = make(map[string][]string)
+	d.targets, d.followed = make(map[string][]string), make(map[target]onward)
 	for _, account := range d.publishingAccounts() {
 		for _, subject := range d.mapped(account, d.subject) {
-			d.follow(account, subject)
+			d.follow(account, subject, allImports)
 		}
 	}
 }
@@ -143,41 +147,88 @@ func mappingDoubt(mappings map[string][]Destination, published, from string) str
 	return ""
 }
 
+// onward names the imports that can pass a message on. Each value includes the ones before it.
+type onward int
+
+const (
+	noImports      onward = iota + 1 // after a stream import
+	serviceImports                   // after a service import
+	allImports                       // in the publisher's account
+)
+
+// target is a subject in an account.
+type target struct{ account, subject string }
+
 // follow records that the messages arrive in account with subject, and follows the imports from there.
-func (d *diagnosis) follow(account, subject string) {
-	if known := d.targets[account]; slices.Contains(known, subject) || len(known) == maxTargets {
-		return
+func (d *diagnosis) follow(account, subject string, via onward) {
+	// The next server does not know that a message was imported. After a stream import, only a leaf connection
+	// takes it there for a further import.
+	if via == serviceImports && d.current.MayHavePeers() || via == noImports && d.current.hasLeafIn(account) {
+		via = allImports
 	}
-	d.targets[account] = append(d.targets[account], subject)
+	isNew := d.addTarget(target{account, subject}, via)
+	if isNew && via >= serviceImports {
+		d.followServices(account, subject)
+	}
+	if isNew && via == allImports {
+		d.followStreams(account, subject)
+	}
+}
+
+// addTarget records t. It reports whether t is new, or more imports apply to it now.
+func (d *diagnosis) addTarget(t target, via onward) bool {
+	known, isKnown := d.followed[t]
+	if known >= via || !isKnown && len(d.targets[t.account]) == maxTargets {
+		return false
+	}
+	if !isKnown {
+		d.targets[t.account] = append(d.targets[t.account], t.subject)
+	}
+	d.followed[t] = via
+	return true
+}
+
+func (d *diagnosis) followServices(account, subject string) {
 	for _, i := range d.current.Accounts[account].Imports {
 		// The server itself adds imports for its own services, such as $JS.API.
 		if i.Type == "service" && !i.Invalid && !isInternal(i.Local) && subjects.Overlap(cmp.Or(i.Local, i.Remote), subject) {
 			// The mappings of the exporting account apply to a request, too.
-			renamed, exact := d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote)
+			renamed, exact := d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote, i.Type)
 			for _, request := range d.mapped(i.Account, renamed) {
-				d.pass(i.Account, request, exact, account+" imports the service")
-			}
-		}
-	}
-	for _, importer := range slices.Sorted(maps.Keys(d.current.Accounts)) {
-		for _, i := range d.current.Accounts[importer].Imports {
-			if i.Type == "stream" && !i.Invalid && i.Account == account && subjects.Overlap(i.Remote, subject) {
-				renamed, exact := d.rename(importer, subject, i.Remote, i.Local)
-				d.pass(importer, renamed, exact, "it imports them from "+account)
+				d.reportImport(i.Account, request, exact, account+" imports the service")
+				d.follow(i.Account, request, serviceImports)
 			}
 		}
 	}
 }
 
-// pass reports that an import passes the messages to account, and follows them there. If exact is false, subject is a guess.
-func (d *diagnosis) pass(account, subject string, exact bool, why string) {
+func (d *diagnosis) followStreams(account, subject string) {
+	for _, importer := range slices.Sorted(maps.Keys(d.current.Accounts)) {
+		for _, i := range d.current.Accounts[importer].Imports {
+			if i.Type == "stream" && !i.Invalid && i.Account == account && subjects.Overlap(i.Remote, subject) {
+				renamed, exact := d.rename(importer, subject, i.Remote, i.Local, i.Type)
+				d.reportImport(importer, renamed, exact, "it imports them from "+account)
+				d.follow(importer, renamed, noImports)
+			}
+		}
+	}
+}
+
+// hasLeafIn reports whether a server has a leaf connection for account.
+func (s *Snapshot) hasLeafIn(account string) bool {
+	return slices.ContainsFunc(s.Servers, func(server Server) bool {
+		return slices.ContainsFunc(server.Leafs, func(leaf Leaf) bool { return leaf.Account == account })
+	})
+}
+
+// reportImport reports that an import passes the messages to account. If exact is false, subject is a guess.
+func (d *diagnosis) reportImport(account, subject string, exact bool, why string) {
 	as, remedy := "as", "subscribers in that account need this subject"
 	if !exact {
 		as, remedy = "perhaps as", "subscribers in that account need the new subject: look it up in the import's rule"
 	}
 	d.addOnce(Finding{Kind: kindMapping, Remedy: remedy,
 		Text: fmt.Sprintf("the messages arrive in account %s %s %s: %s", printable(account), as, printable(subject), printableUpTo(why, maxLabel))})
-	d.follow(account, subject)
 }
 
 // addOnce adds a finding, unless the report has it. The messages may reach an account in several ways.
@@ -189,11 +240,15 @@ func (d *diagnosis) addOnce(f Finding) {
 
 // rename returns the subject with which an import passes the messages to account. If exact is false, it is a guess:
 // neither the presence nor the absence of a subscriber to it is proof.
-func (d *diagnosis) rename(account, subject, from, to string) (renamed string, exact bool) {
+func (d *diagnosis) rename(account, subject, from, to, importType string) (renamed string, exact bool) {
 	renamed, exact = rename(subject, from, to)
 	if !exact {
-		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: "run vigil doctor SUBJECT with the new subject and its --account"})
 		anyOrder, _ := rename(from, from, to)
+		remedy := "run vigil doctor SUBJECT with the new subject and its --account"
+		if importType == "stream" && d.current.Accounts[account].hasMappingFor(anyOrder) { // that report would apply the mapping
+			remedy = "compare the import's rule with the subscriptions in account " + printable(account) + "; its mappings do not apply to imported messages"
+		}
+		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: remedy})
 		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})
 	}
 	return renamed, exact

@@ -42,6 +42,30 @@ func TestRemedyForAProxyThatBlocksARequest(t *testing.T) {
 	}
 }
 
+// The proxy of one server needs a login for each request.
+func TestRemedyForAProxyWithALogin(t *testing.T) {
+	t.Parallel()
+	n1, n2 := startPair(t, "", "")
+	subscribe(t, login(t, n2, "app"), "jobs")
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n2.MonitorAddr().String()})
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "right" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	defer proxy.Close()
+	flags := func(login string) string { return monitor(n1) + " --monitor " + login + proxy.Listener.Addr().String() }
+	for _, login := range []string{"", "me:secret@", "secret@"} {
+		r := watch(t, "jobs", flags(login))()
+		if text := r.Text(); !strings.Contains(text, "USER:PASSWORD@HOST") || strings.Contains(text, "--timeout") || strings.Contains(text, "secret") {
+			t.Errorf("with the login %q, want only the remedy for a proxy, and no secret:\n%s", login, text)
+		}
+	}
+	awaitCure(t, "jobs", flags("me:right@"))
+}
+
 // A server does not report that this import swaps two tokens.
 func TestRemedyForAnImportWithAnUnknownResult(t *testing.T) {
 	t.Parallel()
@@ -54,6 +78,16 @@ func TestRemedyForAnImportWithAnUnknownResult(t *testing.T) {
 	expect(t, "out.b.a", monitor(s)+" --account OTHER", ok, "there is a subscriber")
 	expect(t, "out.a.b", monitor(s)+" --account OTHER", critical, "there are no subscribers")
 	awaitMessage(t, s, "in.a.b", received)
+}
+
+// A report for the new subject would apply the importer's mapping, which the server skips.
+func TestRemedyForAnImportBesideAMapping(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "n1", accounts("", `exports: [{stream: "in.*.*"}]}
+		OTHER {users: [{user: other, password: p}], mappings: {"out.*.*": "new.$1.$2"}
+		imports: [{stream: {account: APP, subject: "in.*.*"}, to: "out.$2.$1"}]`))
+	expect(t, "in.a.b", monitor(s)+" --account APP", unknown, "its mappings do not apply to imported messages")
+	awaitMessage(t, s, "in.a.b", subscribe(t, login(t, s, "other"), "out.b.a"))
 }
 
 func TestWatchShowsTheMessagesOfAnUnknownMapping(t *testing.T) {
