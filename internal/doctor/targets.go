@@ -147,7 +147,7 @@ func mappingDoubt(mappings map[string][]Destination, published, from string) str
 	return ""
 }
 
-// onward names the imports that can pass a message on. Each value includes the ones before it.
+// onward names the imports that can pass a message on. A higher value includes the lower values.
 type onward int
 
 const (
