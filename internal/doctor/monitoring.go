@@ -100,6 +100,10 @@ func ParseMonitoringURL(text string) (*url.URL, error) {
 		text = "http://" + text
 	}
 	u, err := url.Parse(text)
+	// With a / in the login, a part of the secret would count as the host, and appear in errors.
+	if strings.Contains(text, "@") && (err != nil || strings.Contains(u.EscapedPath()+u.RawQuery+u.Fragment, "@")) {
+		return nil, errors.New("monitoring: want a URL such as http://user:password@host:8222; in a login, write / as %2F, ? as %3F, # as %23, and % as %25; in a path, write @ as %40")
+	}
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, errors.New("monitoring: want a URL such as http://host:8222") // without text, which can contain a password
 	}
@@ -200,10 +204,10 @@ func (s *Snapshot) addUnseenClusters() {
 	}
 }
 
-// redact returns u without its password. A login without a password is a token, so it is hidden, too.
+// redact returns u without its login. The user's name can be a token, too.
 func redact(u url.URL) string {
-	if _, hasPassword := u.User.Password(); u.User != nil && !hasPassword {
+	if u.User != nil {
 		u.User = url.User("xxxxx")
 	}
-	return u.Redacted()
+	return u.String()
 }
