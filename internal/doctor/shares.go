@@ -54,7 +54,7 @@ func (d *diagnosis) checkShares() {
 
 // receiversOf reports whether a subscriber or consumer reads a share, and whether a stream stores it.
 func (d *diagnosis) receiversOf(sh share) (isRead, isStored bool) {
-	part := diagnosis{current: d.current, targets: make(map[string][]string), followed: make(map[target]onward)}
+	part := diagnosis{current: d.current, targets: make(map[string][]string), followed: make(map[target]importKinds)}
 	part.follow(sh.account, sh.subject, allImports)
 	part.checkStreams()
 	matches := subjects.Overlap

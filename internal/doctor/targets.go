@@ -40,7 +40,7 @@ const maxTargets = 64
 
 // findTargets sets d.targets.
 func (d *diagnosis) findTargets() {
-	d.targets, d.followed = make(map[string][]string), make(map[target]onward)
+	d.targets, d.followed = make(map[string][]string), make(map[target]importKinds)
 	for _, account := range d.publishingAccounts() {
 		for _, subject := range d.mapped(account, d.subject) {
 			d.follow(account, subject, allImports)
@@ -147,44 +147,44 @@ func mappingDoubt(mappings map[string][]Destination, published, from string) str
 	return ""
 }
 
-// onward names the imports that can pass a message on. A higher value includes the lower values.
-type onward int
+// importKinds names the imports that can still pass a message on. A higher value includes the lower values.
+type importKinds int
 
 const (
-	noImports      onward = iota + 1 // after a stream import
-	serviceImports                   // after a service import
-	allImports                       // in the publisher's account
+	noImports      importKinds = iota + 1 // after a stream import
+	serviceImports                        // after a service import
+	allImports                            // in the publisher's account
 )
 
 // target is a subject in an account.
 type target struct{ account, subject string }
 
 // follow records that the messages arrive in account with subject, and follows the imports from there.
-func (d *diagnosis) follow(account, subject string, via onward) {
-	// The next server does not know that a message was imported. After a stream import, only a leaf connection
-	// takes it there for a further import.
-	if via == serviceImports && d.current.MayHavePeers() || via == noImports && d.current.hasLeafIn(account) {
-		via = allImports
+func (d *diagnosis) follow(account, subject string, usable importKinds) {
+	// A message counts as newly published when it reaches another server. After a service import, any connection between
+	// servers can take it to a further import. After a stream import, only a leaf connection can.
+	if usable == serviceImports && d.current.MayHavePeers() || usable == noImports && d.current.hasLeafIn(account) {
+		usable = allImports
 	}
-	isNew := d.addTarget(target{account, subject}, via)
-	if isNew && via >= serviceImports {
+	isNew := d.addTarget(target{account, subject}, usable)
+	if isNew && usable >= serviceImports {
 		d.followServices(account, subject)
 	}
-	if isNew && via == allImports {
+	if isNew && usable == allImports {
 		d.followStreams(account, subject)
 	}
 }
 
 // addTarget records t. It reports whether t is new, or more imports apply to it now.
-func (d *diagnosis) addTarget(t target, via onward) bool {
+func (d *diagnosis) addTarget(t target, usable importKinds) bool {
 	known, isKnown := d.followed[t]
-	if known >= via || !isKnown && len(d.targets[t.account]) == maxTargets {
+	if known >= usable || !isKnown && len(d.targets[t.account]) == maxTargets {
 		return false
 	}
 	if !isKnown {
 		d.targets[t.account] = append(d.targets[t.account], t.subject)
 	}
-	d.followed[t] = via
+	d.followed[t] = usable
 	return true
 }
 
