@@ -194,6 +194,9 @@ func BenchmarkWaitAtAFullStream(b *testing.B) {
 			for b.Loop() {
 				_, _ = last.Wait(ended)
 			}
+			unlimited := []byte(`{"name":"FULL","subjects":["full.*"]}`) // otherwise Close would wait for a minute
+			testenv.MustGet[*publisher.Msg](b)(pub.Request(within(b), "$JS.API.STREAM.UPDATE.FULL", unlimited))
+			testenv.Must(b, pub.Flush(within(b)))
 		})
 	}
 }

@@ -71,7 +71,6 @@ func TestRemedyForAnImportWithAnUnknownResult(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "n1", accounts("", `exports: [{stream: "in.*.*"}]}
 		OTHER {users: [{user: other, password: p}], imports: [{stream: {account: APP, subject: "in.*.*"}, to: "out.$2.$1"}]`))
-	login(t, s, "app")
 	received := subscribe(t, login(t, s, "other"), "out.b.a")
 	expect(t, "in.a.b", monitor(s)+" --account APP", unknown, "perhaps as out.a.b")
 	expect(t, "in.a.b", monitor(s)+" --account APP", unknown, "with the new subject and its --account")
@@ -110,7 +109,7 @@ func TestWatchShowsThatARouteIsOnlySlow(t *testing.T) {
 	near, far := login(t, n1, "app"), login(t, n2, "app")
 	subscribe(t, far, "jobs")
 	awaitInterest(t, n1, n2, far)
-	route.RateDown.Store(10_000)
+	route.RateDown.Store(4000) // the message would need longer than any wait of this test
 	testenv.Must(t, near.Publish("jobs", make([]byte, 1<<19)))
 	testenv.Must(t, near.FlushTimeout(testenv.Patience))
 	src := connectDoctor(t, "jobs", monitor(n1, n2))
