@@ -1,0 +1,40 @@
+package jsapi
+
+//vigil:pure
+
+import (
+	"strconv"
+	"time"
+)
+
+// From 2.15 on, nats-server shows a stream while a restore still fills it, and no field says so. A single server
+// adds the consumers first. A cluster lists them only at the end.
+
+const (
+	// levelWithVisibleRestore is the API level of nats-server 2.15.
+	levelWithVisibleRestore = 5
+	// maxRestoreTime is how long after its creation a stream may be in a restore. A limit is needed, because a
+	// restored stream and a promoted mirror keep their older messages for good.
+	maxRestoreTime = time.Hour
+)
+
+// MayBeInRestore reports whether a restore may still add messages to the stream.
+func (s *Stream) MayBeInRestore() bool {
+	level, _ := strconv.Atoi(s.Config.Metadata["_nats.level"])
+	isYoung := s.Timestamp.Sub(s.Created) < maxRestoreTime
+	return level >= levelWithVisibleRestore && isYoung && s.HasOlderMessage() && s.Config.Mirror == nil
+}
+
+// HasRestoredSince reports whether the stream has grown since an earlier state, although its end was older than the
+// stream itself. One of the two states is enough for that: a hole at the end has the present time.
+func (s *Stream) HasRestoredSince(before *Stream) bool {
+	endsWithOld := before.State.LastTime.Before(before.Created) || s.State.LastTime.Before(s.Created)
+	return endsWithOld && s.State.LastSeq != before.State.LastSeq
+}
+
+// IsInRestoreOf reports whether a restore has added the consumer, but not yet the messages up to its position.
+// No backup has a consumer that is ahead of its stream.
+func (c *Consumer) IsInRestoreOf(s *Stream) bool {
+	isFromBackup := c.Delivered.Consumer > 0 && c.Delivered.Active.IsZero() && !c.Created.Before(s.Created)
+	return isFromBackup && c.IsAheadOf(s) && s.MayBeInRestore()
+}
