@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/broker"
 	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -123,5 +124,40 @@ func TestIdleProgramKnowsTheBacklogOfASharedDurable(t *testing.T) {
 		for _, orders := range programs {
 			expectBacklog(t, orders, 0)
 		}
+	})
+}
+
+func TestBacklogHasAJobThatWaitsAfterRetry(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 3, 1)
+		_, jobs := p.program(t, func(m *subscriber.Msg) {
+			if m.Sequence == 1 && m.Deliveries == 1 {
+				testenv.Must(t, m.Retry(time.Minute))
+			}
+		}, asWorkers)
+		for range 5 { // neither a check nor a later job hides it
+			time.Sleep(time.Second)
+			expectBacklog(t, jobs, 1)
+			time.Sleep(10 * time.Second)
+			p.fill(t, "a", 1, 1)
+		}
+		time.Sleep(6 * time.Second)
+		expectBacklog(t, jobs, 0)
+	})
+}
+
+func TestBacklogForgetsRetriesThatOthersHaveFinished(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		_, failing := p.program(t, func(m *subscriber.Msg) { _ = m.Retry(50 * time.Millisecond) }, asWorkers)
+		p.program(t, func(*subscriber.Msg) {}, asWorkers)
+		for range 20 {
+			p.fill(t, "a", 1, 1)
+			time.Sleep(200 * time.Millisecond)
+		}
+		if n, _ := failing.Backlog(); n > 1 {
+			t.Errorf("the backlog is %d, but the other worker has kept up", n)
+		}
+		time.Sleep(21 * time.Second)
+		expectBacklog(t, failing, 0)
 	})
 }

@@ -206,3 +206,63 @@ func TestSharedDurableLogsItsBatchesOfOne(t *testing.T) {
 		})
 	}
 }
+
+// After an election, a reader's own earlier request looks the same.
+func TestOneForeignRequestIsNoSharedDurable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startShop(t, publisher.StreamConfig{})
+		testenv.Must(t, s.billing(t, 0).Unsubscribe())
+		time.Sleep(time.Second)
+		other := connect(t, s.URL(), subscriber.Config{Dial: s.Dial})
+		ack := func(m *subscriber.Msg) { _ = m.Respond(t.Context(), []byte("+ACK")) }
+		testenv.MustGet[*subscriber.Subscription](t)(other.SubscribeFunc("other", ack))
+		testenv.Must(t, other.Flush(t.Context()))
+		pull := &publisher.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT.orders.billing", Reply: "other", Data: []byte("1")}
+		testenv.Must(t, s.pub.PublishMsg(t.Context(), pull))
+		synctest.Wait()
+		log := make(logLines, 1000)
+		cfg := subscriber.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}
+		orders := s.read(t, cfg, subscriber.Replay(subscriber.Durable("billing")))
+		s.store(t, "orders.new", 30)
+		for batch, err := range orders.Batches(within(t), 10) {
+			testenv.Must(t, err)
+			if batch[len(batch)-1].Sequence == 30 {
+				break
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		for len(log) > 0 {
+			if line := <-log; strings.Contains(line, "several programs") {
+				t.Error(line)
+			}
+		}
+	})
+}
+
+func TestRetriedBatchFitsTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, fitting = 10_000, 10
+		s := startShop(t, publisher.StreamConfig{})
+		for range 10 * fitting {
+			testenv.MustGet[publisher.Stored](t)(s.pub.Store(t.Context(), "orders.new", make([]byte, size)))
+		}
+		orders := s.read(t, subscriber.Config{}, subscriber.Replay(subscriber.Durable("billing")), subscriber.MaxPending(0, fitting*size))
+		time.Sleep(3 * time.Second) // a new reader fetches one message at a time
+		var saved uint64
+		for batch, err := range orders.Batches(within(t), 100) {
+			testenv.Must(t, err)
+			if len(batch) > fitting || batch[0].Sequence != saved+1 {
+				t.Fatalf("after order %d, attempt %d has %v", saved, batch[0].Deliveries, sequencesOf(batch))
+			}
+			time.Sleep(100 * time.Millisecond) // the queue fills again
+			if saved == 0 && batch[0].Deliveries < 5 {
+				testenv.Must(t, batch[0].Retry(100*time.Millisecond))
+				continue
+			}
+			saved += uint64(len(batch))
+			if saved == 10*fitting {
+				break
+			}
+		}
+	})
+}
