@@ -45,6 +45,13 @@ func TestDiagnosis(t *testing.T) {
 	transform := func(s string) change {
 		return func(l *Look) { l.Stream.Config.Transform = &jsapi.Transform{Source: s} }
 	}
+	rename := func(from, to string) change {
+		return func(l *Look) { l.Stream.Config.Transform = &jsapi.Transform{Source: from, Dest: to} }
+	}
+	mirror := func(filter string) change {
+		return func(l *Look) { l.Stream.Config = jsapi.StreamConfig{Name: "S", Mirror: &jsapi.Source{Filter: filter}} }
+	}
+	seal := func(l *Look) { l.Stream.Config.Sealed = true }
 	origin := func(silence time.Duration) change {
 		return func(l *Look) {
 			l.Stream.Config = jsapi.StreamConfig{Mirror: new(jsapi.Source)}
@@ -61,6 +68,11 @@ func TestDiagnosis(t *testing.T) {
 		{"subject gone from a named stream", "S", []change{holds("b")}, "stalled: stream S holds only b"},
 		{"transform", "", []change{transform("")}, "refusal: stream S changes"},
 		{"transform of another subject", "", []change{transform("b")}, "healthy"},
+		{"subject renamed", "S", []change{rename("a", "c")}, "stalled: after its filters and transforms, stream S stores only b, c;"},
+		{"subject renamed in a sealed stream", "S", []change{all(rename("a", "c"), seal)}, "healthy"},
+		{"renamed to the subject", "S", []change{all(holds("b"), rename("b", "a"))}, "healthy"},
+		{"mirror of another subject", "S", []change{mirror("b")}, "stream S stores only b;"},
+		{"mirror of the subject", "S", []change{mirror("a")}, "healthy"},
 		{"filter", "", []change{func(l *Look) { l.Consumer.Config.Filter = "b" }}, RepeatWarning},
 		{"origin silent once", "S", []change{origin(time.Minute)}, "suspect"},
 		{"origin back", "S", []change{origin(time.Minute), origin(time.Second)}, "healthy"},
