@@ -58,6 +58,38 @@ func TestMappedSubjectOutlastsAnElection(t *testing.T) {
 	}
 }
 
+// The API shows the stream during its election, but that does not prove a typo.
+func TestMappedSubjectOutlastsALostLeader(t *testing.T) {
+	const healthy = `{"config":{"subjects":["mapped.>"]},"cluster":{"leader":"a","replicas":[{},{}]}}`
+	const leaderless = `{"config":{"subjects":["mapped.>"]},"cluster":{"replicas":[{},{}]}}`
+	const unavailable = `{"error":{"code":503,"err_code":10008}}`
+	for name, answers := range map[string][]string{ // the first follows the first ack, and the last is repeated
+		"a replica answers":                   {healthy, leaderless},
+		"the leader answers, then steps down": {healthy, healthy, unavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t, brokertest.Config{})
+				serve(t, b, jsapi.StreamNames, func(m *subscriber.Msg) { _ = m.Respond(t.Context(), []byte(`{}`)) })
+				serve(t, b, jsapi.StreamInfoOf("PARTS"), func(m *subscriber.Msg) {
+					time.Sleep(time.Millisecond) // so the answer is later than the failed attempt
+					_ = m.Respond(t.Context(), []byte(answers[0]))
+					if len(answers) > 1 {
+						answers = answers[1:]
+					}
+				})
+				stream, pub := playMappedStream(t, b, "parts.*", new(atomic.Bool)), connectTo(t, b, publisher.Config{OnEvent: func(publisher.Event) {}})
+				testenv.MustGet[publisher.Stored](t)(pub.Store(t.Context(), "parts.0", nil))
+				time.Sleep(time.Second)
+				testenv.Must(t, stream.Close())
+				election := time.AfterFunc(10*time.Second, func() { playMappedStream(t, b, "parts.*", new(atomic.Bool)) })
+				defer election.Stop()
+				testenv.MustGet[publisher.Stored](t)(pub.Store(withinAMinute(t), "parts.1", nil))
+			})
+		})
+	}
+}
+
 // More messages wait than can have attempts at a time.
 func TestMappedSubjectsFailTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -48,6 +48,8 @@ func (u *unlisted) recordAck(subj string) {
 	}
 }
 
+func (u *unlisted) isServedSince(t time.Time) bool { return !u.servedAt.Before(t) }
+
 func (u *unlisted) recordServed(now time.Time) { u.failedSince, u.servedAt = time.Time{}, now }
 
 // recordFailure returns the beginning of the wait.
