@@ -6,6 +6,8 @@
 //
 // It connects to the servers in NATS_URL, or to 127.0.0.1:4222, and to the database in DATABASE_URL,
 // such as postgres://user:password@127.0.0.1/shop. It creates its tables there.
+//
+// If a different message has the ID of an earlier one, the program logs that, and saves it in the table id_conflicts.
 package main
 
 import (
@@ -28,10 +30,11 @@ import (
 const consumer = "save-orders"
 
 // The key has the consumer's name, so that other consumers of the same messages can share the table.
-// It has the ID's hash, because PostgreSQL refuses a key that is too long or not valid text.
+// It has a hash, because PostgreSQL refuses a key that is too long or not valid text.
 const schema = `
 CREATE TABLE IF NOT EXISTS handled (consumer text, id_hash bytea, PRIMARY KEY (consumer, id_hash));
-CREATE TABLE IF NOT EXISTS orders (position bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, data bytea)`
+CREATE TABLE IF NOT EXISTS orders (position bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, data bytea);
+CREATE TABLE IF NOT EXISTS id_conflicts (consumer text, sequence bigint, id bytea, subject bytea, data bytea)`
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -82,7 +85,6 @@ func saveAll(db *sql.DB, orders *subscriber.Subscription) {
 	}
 }
 
-// save skips the messages that it has saved before: a batch comes again after a crash between its commit and its acks.
 func save(ctx context.Context, db *sql.DB, batch []*subscriber.Msg) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -92,23 +94,37 @@ func save(ctx context.Context, db *sql.DB, batch []*subscriber.Msg) error {
 	}
 	defer tx.Rollback()
 	for _, m := range batch {
-		result, err := tx.ExecContext(ctx, "INSERT INTO handled VALUES ($1, sha256($2)) ON CONFLICT DO NOTHING", consumer, messageID(m))
-		if err != nil {
-			return err
-		}
-		inserted, err := result.RowsAffected()
-		if err != nil {
-			return err
-		}
-		if inserted == 0 {
-			continue
-		}
-		// Put your work here. A message that always fails stops all later ones, so save invalid ones in another table.
-		if _, err := tx.ExecContext(ctx, "INSERT INTO orders (data) VALUES ($1)", m.Data); err != nil {
+		if err := saveOnce(ctx, tx, m); err != nil {
 			return err
 		}
 	}
 	return tx.Commit()
+}
+
+// saveOnce skips a message that was saved before: a batch comes again after a crash between its commit and its acks.
+// It records two keys for each message, the ID and the ID with the content, to distinguish a repeat from a reused ID.
+func saveOnce(ctx context.Context, tx *sql.Tx, m *subscriber.Msg) error {
+	id := messageID(m)
+	idWithContent := fmt.Appendf(nil, "%s\n%s\n%s", id, m.Subject, m.Data)
+	result, err := tx.ExecContext(ctx, "INSERT INTO handled VALUES ($1, sha256($2)), ($1, sha256($3)) ON CONFLICT DO NOTHING",
+		consumer, id, idWithContent)
+	if err != nil {
+		return err
+	}
+	newKeys, err := result.RowsAffected()
+	if err != nil {
+		return err
+	}
+	switch newKeys {
+	case 0: // a repeat
+	case 1: // only its publisher knows whether this is another order, or a changed copy of the same one
+		log.Printf("message %d has the ID %.100q of a different message; saving it in id_conflicts, not in orders", m.Sequence, id)
+		_, err = tx.ExecContext(ctx, "INSERT INTO id_conflicts VALUES ($1, $2, $3, $4, $5)", consumer, m.Sequence, id, []byte(m.Subject), m.Data)
+	default:
+		// Put your work here. A message that always fails stops all later ones, so save invalid ones in another table.
+		_, err = tx.ExecContext(ctx, "INSERT INTO orders (data) VALUES ($1)", m.Data)
+	}
+	return err
 }
 
 // messageID returns a substitute if the publisher has set no ID. That detects a second delivery, but not a second publish.

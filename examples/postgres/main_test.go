@@ -7,13 +7,16 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"fmt"
+	"log"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"vigil/publisher"
+	"vigil/subscriber"
 )
 
 // A gate is an advisory lock with which the test stops a transaction of several orders. A kill at a random time
@@ -154,6 +157,42 @@ func TestEachOrderIsSavedOnceAndInOrder(t *testing.T) {
 		t.Errorf("after SIGTERM, the reader ended with: %v", err)
 	}
 	checkOrders(t, db, orders.stored)
+}
+
+// The stream drops a second message with an ID only within its duplicate window.
+func TestDifferentMessageWithAUsedIDIsKept(t *testing.T) {
+	db, _ := startPostgres(t)
+	_, err := db.Exec(schema)
+	must(t, err)
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	order := func(sequence uint64, id, subject, data string) *subscriber.Msg {
+		return &subscriber.Msg{Sequence: sequence, Header: subscriber.Header{"Nats-Msg-Id": {id}}, Subject: subject, Data: []byte(data)}
+	}
+	batch := []*subscriber.Msg{
+		order(1, "a", "orders.new", "apples"),
+		order(2, "a", "orders.new", "apples"),
+		order(3, "a", "orders.new", "pears"),
+		order(4, "a", "orders.\xff", "apples"),
+		order(5, "b", "orders.new", "apples"),
+	}
+	for range 2 { // as after a crash before the acks
+		must(t, save(t.Context(), db, batch))
+	}
+	for query, want := range map[string]string{
+		"SELECT string_agg(data, ' ') FROM orders":                                                               "apples apples",
+		"SELECT string_agg(sequence || ' ' || encode(data, 'escape'), ', ' ORDER BY sequence) FROM id_conflicts": "3 pears, 4 apples",
+	} {
+		var got sql.NullString
+		must(t, db.QueryRow(query).Scan(&got))
+		if got.String != want {
+			t.Errorf("%s: got %q, want %q", query, got.String, want)
+		}
+	}
+	if text := logged.String(); strings.Count(text, "\n") != 2 || !strings.Contains(text, `message 3 has the ID "a"`) {
+		t.Errorf("the log has %q", text)
+	}
 }
 
 func checkOrders(t *testing.T, db *sql.DB, want int) {
