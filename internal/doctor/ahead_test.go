@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestReaderAheadOfItsStream(t *testing.T) {
@@ -35,6 +36,33 @@ func TestReaderAheadOfItsStream(t *testing.T) {
 		isOnPage := page.Status == Warning && strings.Contains(page.Findings[0].Text, text)
 		if isInReport != tc.isAhead || isOnPage != tc.isAhead {
 			t.Errorf("%s: the page has %q for:\n%s", name, page.Summary, r.Text())
+		}
+	}
+}
+
+// A consumer is only in a restore while each sign of one is there.
+func TestConsumerAheadAfterARestore(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(*Server, *Stream)
+		want   string
+	}{
+		"in a restore":   {func(*Server, *Stream) {}, "keep the consumer"},
+		"unknown server": {func(_ *Server, s *Stream) { s.api = nil }, "keep the consumer"},
+		"older server":   {func(_ *Server, s *Stream) { s.api.Level = 2 }, "consumer rm"},
+		"mirror":         {func(_ *Server, s *Stream) { s.Config.Mirror = new(origin) }, "consumer rm"},
+		"used consumer":  {func(_ *Server, s *Stream) { s.Consumers[0].Delivered.Time = s.Created }, "consumer rm"},
+		"a day later":    {func(at *Server, _ *Stream) { at.Now = at.Now.Add(24 * time.Hour) }, "consumer rm"},
+	} {
+		snapshot := withStreams(t, `[{"name":"S","created":"2026-01-02T03:00:00Z","config":{"subjects":["pos.>"]},
+			"state":{"messages":3,"last_seq":3,"first_ts":"2026-01-01T00:00:00Z"},"consumer_detail":[{"name":"c",
+			"created":"2026-01-02T03:00:01Z","config":{"durable_name":"c"},"delivered":{"consumer_seq":9,"stream_seq":9}}]}]`)
+		server := &snapshot.Servers[0]
+		stream := &server.Streams[0]
+		server.Now, stream.api = stream.Created.Add(time.Minute), &apiState{Level: 5}
+		tc.change(server, stream)
+		previous := *snapshot
+		if r := Diagnose("pos.v1", "", snapshot, &previous); !strings.Contains(r.Text(), tc.want) {
+			t.Errorf("%s: no %q in:\n%s", name, tc.want, r.Text())
 		}
 	}
 }

@@ -3,6 +3,7 @@ package streamcmd
 //vigil:pure
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,6 +19,16 @@ type streamInfo struct {
 		Bytes     int64 `json:"bytes"`
 		Consumers int   `json:"consumer_count"`
 	} `json:"state"`
+	forReaders jsapi.Stream // the same answer, for the rules of package jsapi
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *streamInfo) UnmarshalJSON(data []byte) error {
+	type plain streamInfo // has no UnmarshalJSON, so that this method does not call itself
+	if err := json.Unmarshal(data, (*plain)(s)); err != nil {
+		return err
+	}
+	return json.Unmarshal(data, &s.forReaders)
 }
 
 // page is a part of a list of streams or of consumers. Servers sort these lists by name.

@@ -55,7 +55,10 @@ func (p printer) consumers(stream streamInfo, consumers []jsapi.Consumer) error 
 		r := consumerRecordOf(stream, c)
 		records = append(records, r)
 		behind := fmt.Sprint(r.Behind)
-		if r.Ahead > 0 {
+		switch {
+		case r.IsInRestore:
+			behind = "in restore"
+		case r.Ahead > 0:
 			behind = fmt.Sprint("ahead by ", r.Ahead)
 		}
 		rows = append(rows, []string{r.Name, behind, fmt.Sprint(r.Unread), fmt.Sprint(r.Unacked), strings.Join(r.Subjects, " ")})

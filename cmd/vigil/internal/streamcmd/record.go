@@ -65,6 +65,8 @@ type consumerRecord struct {
 	Unread   uint64   `json:"unread"`
 	Unacked  int      `json:"unacked"`
 	Ahead    uint64   `json:"ahead"` // future messages of the stream that the consumer will skip
+	// IsInRestore is set while a restore has not yet added the messages up to the consumer's position.
+	IsInRestore bool `json:"in_restore,omitempty"`
 }
 
 // aheadOf returns the number of sequences by which the position of c is after the end of s.
@@ -77,16 +79,20 @@ func consumerRecordOf(stream streamInfo, c jsapi.Consumer) consumerRecord {
 	if len(subjects) == 0 {
 		subjects = []string{cmp.Or(c.Config.Filter, ">")}
 	}
-	return consumerRecord{
-		Type:     "consumer",
-		Stream:   stream.Config.Name,
-		Name:     c.Name,
-		Subjects: subjects,
-		Behind:   c.NumPending + uint64(c.Unacked),
-		Unread:   c.NumPending,
-		Unacked:  c.Unacked,
-		Ahead:    aheadOf(stream, c),
+	r := consumerRecord{
+		Type:        "consumer",
+		Stream:      stream.Config.Name,
+		Name:        c.Name,
+		Subjects:    subjects,
+		Behind:      c.NumPending + uint64(c.Unacked),
+		Unread:      c.NumPending,
+		Unacked:     c.Unacked,
+		IsInRestore: c.IsInRestoreOf(&stream.forReaders),
 	}
+	if !r.IsInRestore {
+		r.Ahead = aheadOf(stream, c)
+	}
+	return r
 }
 
 // removedRecord is the line of --json for vigil stream rm.

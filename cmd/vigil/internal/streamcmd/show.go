@@ -48,7 +48,9 @@ a subscriber in the stream. It is behind by the stored messages that it has not
 delivered yet (unread), and by the delivered ones that wait for an ack (unacked).
 
 A consumer that is "ahead by N" skips the stream's next N messages. That happens if
-the stream was created again, and its reader has continued at the old position.`,
+the stream was created again, and its reader has continued at the old position.
+One that is "in restore" waits until a restore from a backup has added the messages
+up to its position. Keep it: it skips nothing.`,
 		Args:    cobra.ExactArgs(1),
 		PreRunE: checkName,
 		RunE: func(cmd *cobra.Command, args []string) error {
