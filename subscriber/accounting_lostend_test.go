@@ -23,6 +23,9 @@ type setback string
 const (
 	byPowerLoss setback = "a power loss" // the broker starts again with an older copy of its files
 	byRestore   setback = "a restore"    // the broker and its connections stay
+
+	bySlowRestore setback = "a slow restore"           // the reader sees the stream while it still fills
+	atMirror      setback = "a power loss of a mirror" // it copies the lost messages again
 )
 
 // fate is what becomes of the durable consumer.
@@ -38,8 +41,19 @@ const (
 type earlierState struct {
 	messages int // the length of world.messages
 	firstID  int
-	dir      string // for byPowerLoss
-	archive  []byte // for byRestore
+	ackedTo  int    // the consumer has finished the messages before this ID
+	dir      string // for a power loss
+	archive  []byte // for a restore
+}
+
+func (s setup) isRestored() bool { return s.setback == byRestore || s.setback == bySlowRestore }
+
+func (s *schedule) setBack() {
+	if s.w.setback == atMirror {
+		s.loseMirrorEnd()
+	} else {
+		s.loseEnd()
+	}
 }
 
 // loseEnd is a step that takes the stream back to a state from a few steps before.
@@ -65,7 +79,11 @@ func (s *schedule) loseEnd() {
 		w.setLink(linkCut)
 	}
 	end, position := len(w.current()), w.lastHandledSeq()
-	w.goBack(earlier, consumer)
+	if w.setback == bySlowRestore && consumer != isAhead { // no backup has a consumer that is ahead
+		s.restoreSlowly(earlier, consumer)
+	} else {
+		w.goBack(earlier, consumer)
+	}
 	refill := func() {
 		target := oneOf(s.random, position-1, position, position+1, end, end+8)
 		if n := target - len(w.current()); n > 0 {
@@ -91,16 +109,41 @@ func (s *schedule) loseEnd() {
 func (w *world) saveState() earlierState {
 	w.note("save the state")
 	state := earlierState{messages: len(w.messages), firstID: w.firstID}
-	if w.setback == byRestore {
-		sub := connectReplay(w.t, w.path.url, subscriber.Config{Dial: w.path.network.DialContext})
-		state.archive = w.path.backUp(w.t, sub, "S")
-		sub.Close()
+	if consumer := w.durable(); consumer != nil {
+		if current := w.current(); 0 < consumer.FinishedTo() && int(consumer.FinishedTo()) <= len(current) {
+			state.ackedTo = current[consumer.FinishedTo()-1].id + 1
+		}
+	}
+	if w.isRestored() {
+		state.archive = w.backUp("S")
 		return state
 	}
 	time.Sleep(time.Second) // the broker writes the acks
 	state.dir = w.t.TempDir()
 	testenv.Must(w.t, os.CopyFS(state.dir, os.DirFS(w.path.dir)))
 	return state
+}
+
+func (w *world) backUp(stream string) (archive []byte) {
+	sub := connectReplay(w.t, w.path.url, subscriber.Config{Dial: w.path.network.DialContext})
+	defer sub.Close()
+	return w.path.backUp(w.t, sub, stream)
+}
+
+func (w *world) losePower(earlier earlierState) {
+	w.path.pub.Close()
+	w.path.stop()
+	w.path.startBroker(w.t, broker.Config{}, earlier.dir)
+}
+
+// recordSetbackLocked records a setback for the rules.
+func (w *world) recordSetbackLocked(earlier earlierState, undoesMessages bool) {
+	w.wentBackAt = min(w.wentBackAt, w.now())
+	w.keptAcks = append(w.keptAcks, keptAcks{w.now(), earlier.ackedTo})
+	if w.run != nil {
+		w.run.isCalm = false
+		w.run.setbacks = append(w.run.setbacks, setbackOfRun{w.now(), undoesMessages && w.run.lastID() >= earlier.messages})
+	}
 }
 
 // lastHandledSeq returns the highest sequence of the present stream that the last reading has handled.
@@ -120,22 +163,16 @@ func (w *world) goBack(earlier earlierState, consumer fate) {
 	position := w.lastHandledSeq()
 	w.note("%s; the consumer %s", w.setback, consumer)
 	w.locked(func() {
-		w.wentBackAt = min(w.wentBackAt, w.now())
+		w.recordSetbackLocked(earlier, true)
 		for _, m := range w.messages[earlier.messages:] {
 			m.isUndone = true
 			m.removedAt = min(m.removedAt, w.now())
 		}
-		if w.run != nil {
-			w.run.isCalm = false
-			w.run.setbacks = append(w.run.setbacks, setbackOfRun{w.now(), w.run.lastID() >= earlier.messages})
-		}
 	})
-	if w.setback == byRestore {
+	if w.isRestored() {
 		w.path.restore(w.t, "S", earlier.archive)
 	} else {
-		w.path.pub.Close()
-		w.path.stop()
-		w.path.startBroker(w.t, broker.Config{}, earlier.dir)
+		w.losePower(earlier)
 	}
 	for _, m := range w.current() { // the model has no messages that return
 		if m.removedAt <= w.now() {
@@ -214,4 +251,26 @@ func (r *reading) checkSetbacks() []string {
 		}
 	}
 	return nil
+}
+
+// keptAcks is a setback after which the consumer still had the acks of the messages before an ID.
+type keptAcks struct {
+	at time.Duration
+	to int
+}
+
+// checkRepeats applies rule 7.
+func (r *reading) checkRepeats() []string {
+	var needless []*message
+	isHandled := make(map[int]bool)
+	for _, run := range r.runs {
+		for _, h := range run.handled {
+			hadAck := slices.ContainsFunc(r.world.keptAcks, func(k keptAcks) bool { return k.at <= h.at && h.id < k.to })
+			if isHandled[h.id] && hadAck {
+				needless = append(needless, r.world.messages[h.id])
+			}
+			isHandled[h.id] = true
+		}
+	}
+	return violation("rule 7: %v came again, although the setback has kept their acks", needless)
 }

@@ -18,32 +18,59 @@ var (
 	seedCount = flag.Int("accounting.seeds", 0, "the number of seeds for TestAccounting")
 )
 
+// seedsThatHaveFailed always run.
+var seedsThatHaveFailed = []int{3861, 4911}
+
+// plot is the kind of a schedule. Each seed has one of each kind.
+type plot string
+
+const (
+	keepsEnd plot = "plain"
+	losesEnd plot = "setback"
+	// In a return, the stream is shorter only for a while: a restore still runs, or a mirror copies its end again.
+	// These schedules also have large messages and distinct times.
+	hasReturn plot = "return"
+)
+
 // TestAccounting runs random schedules, and compares the reader's events with what it has lost. A
 // seed fixes the steps, but not the order of goroutines within an instant: repeat it with -count.
 func TestAccounting(t *testing.T) {
-	count := testenv.Pick(170, 600, 10_000)
+	seeds, count := slices.Clone(seedsThatHaveFailed), testenv.Pick(30, 500, 10_000)
 	switch {
 	case *seedCount > 0:
-		count = *seedCount
+		seeds, count = nil, *seedCount
 	case *firstSeed > 0:
-		count = 1
+		seeds, count = nil, 1
 	case testenv.Race: // a seed takes several times as long
 		count /= 5
 	}
 	for i := range count {
-		seed := max(*firstSeed, 1) + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSchedule(t, seed, false) })
-		t.Run(fmt.Sprint(seed, ",setback"), func(t *testing.T) { runSchedule(t, seed, true) })
+		seeds = append(seeds, max(*firstSeed, 1)+i)
+	}
+	slices.Sort(seeds)
+	for _, seed := range slices.Compact(seeds) {
+		for _, kind := range []plot{keepsEnd, losesEnd, hasReturn} {
+			t.Run(fmt.Sprint(seed, ",", kind), func(t *testing.T) { runSchedule(t, seed, kind) })
+		}
 	}
 }
 
-// runSchedule runs one schedule. With hasSetback, the stream also loses its end.
-func runSchedule(t *testing.T, seed int, hasSetback bool) {
+func runSchedule(t *testing.T, seed int, kind plot) {
 	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		s := randomSetup(random)
-		if hasSetback {
+		switch kind {
+		case losesEnd:
 			s.setback = oneOf(random, byPowerLoss, byPowerLoss, byRestore)
+		case hasReturn:
+			s.setback = oneOf(random, bySlowRestore, bySlowRestore, atMirror, byPowerLoss)
+			s.hasLarge = s.setback == byPowerLoss || random.IntN(2) == 0
+			s.hasDistinctTimes = random.IntN(4) > 0
+		}
+		if s.setback == atMirror { // limits would remove the returning messages in another order
+			s.limits = limits{}
+		}
+		if s.setback != "" {
 			s.isWorkers = s.isDurable && random.IntN(3) == 0
 		}
 		if seed%3 == 0 && !s.isWorkers {
@@ -88,7 +115,7 @@ type hindrance struct{ begin, end func() }
 func newSchedule(w *world, random *rand.Rand) *schedule {
 	s := &schedule{w: w, random: random}
 	s.changes = append(someOf(random, s.purge, s.deleteOne), s.publish, s.publish)
-	if random.IntN(8) == 0 && !w.isWorkers {
+	if random.IntN(8) == 0 && !w.isWorkers && w.setback != atMirror {
 		s.changes = append(s.changes, w.createAgain)
 	}
 	if random.IntN(2) == 0 {
@@ -133,7 +160,7 @@ func (s *schedule) run() {
 	rounds := 2 + s.random.IntN(5)
 	for round := range rounds {
 		if s.w.setback != "" && (round == rounds/2 || s.random.IntN(4) == 0) {
-			s.loseEnd()
+			s.setBack()
 			continue
 		}
 		s.changeStream(s.random.IntN(2))

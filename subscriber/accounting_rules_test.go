@@ -19,9 +19,11 @@ import (
 //  5. A batch keeps its limit and the order. After a rollback, the next one begins with the same message.
 //  6. Backlog includes the current messages. It is not a known 0 while a message waits that was stored
 //     before the run began, or that a delivery has announced. It is a known 0 in the end.
+//  7. A message whose ack has outlasted a setback is not handled again.
+//  8. No check downloads a large message, except one that has taken the known message's sequence in a setback.
 //
 // Workers has no order and no reports, so it must only handle each message that the stream has at the
-// end. After the stream has lost its end, a reader may repeat messages, except Replay after a power loss.
+// end. After a setback, Durable and Workers may repeat the messages that rule 7 allows, and Replay none.
 
 const never time.Duration = math.MaxInt64
 
@@ -125,7 +127,7 @@ func (r *reading) hasHandled(m *message) bool {
 
 // mayRepeat reports whether the reader may begin again at an earlier message at this time.
 func (r *reading) mayRepeat(at time.Duration) bool {
-	return at >= r.world.wentBackAt && (r.isDurable || r.setback == byRestore)
+	return at >= r.world.wentBackAt && r.isDurable
 }
 
 // isOlder reports whether the message has the reader's subject, but is before its start.
@@ -175,10 +177,11 @@ func (r *reading) violations() []string {
 	if r.isWorkers {
 		hasEnded := r.runs[len(r.runs)-1].endingAt != never // a new consumer runs its jobs
 		kept := slices.DeleteFunc(lost, func(m *message) bool { return hasEnded || m.removedAt <= r.world.now() })
-		return violation("rule 1: the jobs %v have not run", kept)
+		return append(violation("rule 1: the jobs %v have not run", kept), r.checkRepeats()...)
 	}
 	toAdmit := slices.DeleteFunc(slices.Clone(lost), r.isExcused)
-	return slices.Concat(r.checkOrder(), r.checkSkipped(lost), r.checkAdmitted(toAdmit), r.checkNewStreams(), r.checkProofs(toAdmit), r.checkSetbacks(), r.checkAlarms())
+	return slices.Concat(r.checkOrder(), r.checkSkipped(lost), r.checkAdmitted(toAdmit), r.checkNewStreams(), r.checkProofs(toAdmit),
+		r.checkSetbacks(), r.checkAlarms(), r.checkRepeats())
 }
 
 func violation(format string, messages []*message) []string {
@@ -307,7 +310,7 @@ func (r *reading) checkAlarms() []string {
 // reported, or has handled without a certain ack.
 func (r *reading) mayCount(index int, at time.Duration) (count int) {
 	first, run := r.firstID, r.runs[index]
-	if r.mayRepeat(at) { // it may pass each removed message again
+	if r.mayRepeat(at) || at >= r.world.wentBackAt && r.isRestored() { // it may pass each removed message again
 		return math.MaxInt
 	}
 	for _, earlier := range r.runs[:index] {

@@ -34,6 +34,12 @@ func (s *streaming) restore(t *testing.T, stream string, archive []byte) {
 	t.Helper()
 	config := s.api(t, "STREAM.INFO."+stream, nil)["config"]
 	s.api(t, "STREAM.DELETE."+stream, nil)
+	s.restoreWith(t, stream, config, archive)
+}
+
+// restoreWith restores a stream that does not exist.
+func (s *streaming) restoreWith(t *testing.T, stream string, config any, archive []byte) {
+	t.Helper()
 	subject := s.api(t, "STREAM.RESTORE."+stream, map[string]any{"config": config})["deliver_subject"].(string)
 	for _, chunk := range [][]byte{archive, nil} {
 		reply := testenv.MustGet[*publisher.Msg](t)(s.pub.Request(within(t), subject, chunk))

@@ -2,6 +2,7 @@ package subscriber_test
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -16,6 +17,9 @@ type route struct {
 	mu     sync.Mutex
 	faults []routeFault
 	edit   func(answer []byte) []byte // must keep the length; may be nil
+	// rewrite changes the data of a message without headers. It may be nil.
+	rewrite func(data []byte) []byte
+	large   int // the number of answers to STREAM.MSG.GET above largeSize
 }
 
 // routeFault delays one delivery. The delay never drops it.
@@ -42,12 +46,40 @@ func (r *route) setEdit(edit func([]byte) []byte) {
 	r.edit = edit
 }
 
+func (r *route) setRewrite(rewrite func([]byte) []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rewrite = rewrite
+}
+
+func (r *route) largeAnswers() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.large
+}
+
+// rewritten returns an operation after rewrite.
+func (r *route) rewritten(op []byte) []byte {
+	r.mu.Lock()
+	rewrite := r.rewrite
+	r.mu.Unlock()
+	if rewrite == nil || !bytes.HasPrefix(op, []byte("MSG ")) {
+		return op
+	}
+	line, rest, _ := bytes.Cut(op, []byte("\r\n"))
+	data := rewrite(bytes.TrimSuffix(rest, []byte("\r\n")))
+	return fmt.Appendf(nil, "%s %d\r\n%s\r\n", line[:bytes.LastIndexByte(line, ' ')], len(data), data)
+}
+
 // pass edits a message, and returns its delay.
 func (r *route) pass(reply, message []byte) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.edit != nil {
 		copy(message, r.edit(message))
+	}
+	if len(message) > largeSize && bytes.Contains(message[:200], []byte("stream_msg_get_response")) {
+		r.large++
 	}
 	d, isDelivery := jsapi.ParseDelivery(reply)
 	if !isDelivery || len(r.faults) == 0 {
@@ -114,7 +146,7 @@ func (c *routedConn) passComplete() {
 		}
 		switch delay := c.route.pass(reply, c.in[:end]); delay {
 		case 0:
-			c.out = append(c.out, c.in[:end]...)
+			c.out = append(c.out, c.route.rewritten(c.in[:end])...)
 		case never:
 		default:
 			c.late = append(c.late, lateMessage{slices.Clone(c.in[:end]), time.Now().Add(delay)})

@@ -19,22 +19,32 @@ const (
 )
 
 // MayBeInRestore reports whether a restore may still add messages to the stream.
-func (s *Stream) MayBeInRestore() bool {
+func (s *Stream) MayBeInRestore() bool { return s.mayShowRestore() && s.HasOlderMessage() }
+
+// MayAwaitRestore reports whether a restore may not have added its first message yet. A new stream looks the same.
+func (s *Stream) MayAwaitRestore() bool { return s.mayShowRestore() && s.State.Messages == 0 }
+
+func (s *Stream) mayShowRestore() bool {
 	level, _ := strconv.Atoi(s.Config.Metadata["_nats.level"])
 	isYoung := s.Timestamp.Sub(s.Created) < maxRestoreTime
-	return level >= levelWithVisibleRestore && isYoung && s.HasOlderMessage() && s.Config.Mirror == nil
+	return level >= levelWithVisibleRestore && isYoung && s.Config.Mirror == nil
+}
+
+// EndsWithOlderMessage reports whether the stream has messages, but none from after its creation.
+func (s *Stream) EndsWithOlderMessage() bool {
+	return s.State.Messages > 0 && s.State.LastTime.Before(s.Created)
 }
 
 // HasRestoredSince reports whether the stream has grown since an earlier state, although its end was older than the
 // stream itself. One of the two states is enough for that: a hole at the end has the present time.
 func (s *Stream) HasRestoredSince(before *Stream) bool {
-	endsWithOld := before.State.LastTime.Before(before.Created) || s.State.LastTime.Before(s.Created)
+	endsWithOld := before.EndsWithOlderMessage() || s.EndsWithOlderMessage()
 	return endsWithOld && s.State.LastSeq != before.State.LastSeq
 }
 
-// IsInRestoreOf reports whether a restore has added the consumer, but not yet the messages up to its position.
+// IsInRestoreOf reports whether a restore seems to have added the consumer, but not yet the messages up to its position.
 // No backup has a consumer that is ahead of its stream.
 func (c *Consumer) IsInRestoreOf(s *Stream) bool {
 	isFromBackup := c.Delivered.Consumer > 0 && c.Delivered.Active.IsZero() && !c.Created.Before(s.Created)
-	return isFromBackup && c.IsAheadOf(s) && s.MayBeInRestore()
+	return isFromBackup && c.IsAheadOf(s) && (s.MayBeInRestore() || s.MayAwaitRestore())
 }
