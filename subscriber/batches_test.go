@@ -213,17 +213,20 @@ func TestOneForeignRequestIsNoSharedDurable(t *testing.T) {
 		s := startShop(t, publisher.StreamConfig{})
 		testenv.Must(t, s.billing(t, 0).Unsubscribe())
 		time.Sleep(time.Second)
+		s.store(t, "orders.new", 30)
 		other := connect(t, s.URL(), subscriber.Config{Dial: s.Dial})
-		ack := func(m *subscriber.Msg) { _ = m.Respond(t.Context(), []byte("+ACK")) }
+		ack := func(m *subscriber.Msg) {
+			time.Sleep(100 * time.Millisecond) // the reader starts while the request is open
+			_ = m.Respond(t.Context(), []byte("+ACK"))
+		}
 		testenv.MustGet[*subscriber.Subscription](t)(other.SubscribeFunc("other", ack))
 		testenv.Must(t, other.Flush(t.Context()))
-		pull := &publisher.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT.orders.billing", Reply: "other", Data: []byte("1")}
+		pull := &publisher.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT.orders.billing", Reply: "other", Data: []byte("3")} // one delivery follows the reader's first
 		testenv.Must(t, s.pub.PublishMsg(t.Context(), pull))
 		synctest.Wait()
 		log := make(logLines, 1000)
 		cfg := subscriber.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}
 		orders := s.read(t, cfg, subscriber.Replay(subscriber.Durable("billing")))
-		s.store(t, "orders.new", 30)
 		for batch, err := range orders.Batches(within(t), 10) {
 			testenv.Must(t, err)
 			if batch[len(batch)-1].Sequence == 30 {
