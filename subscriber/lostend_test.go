@@ -26,6 +26,7 @@ import (
 // numberReader records the numbers that streaming.store has published. Its door keeps it away.
 type numberReader struct {
 	*door
+	sub    *subscriber.Subscriber
 	events eventlog.Log
 
 	mu  sync.Mutex
@@ -34,16 +35,31 @@ type numberReader struct {
 
 func readNumbers(t *testing.T, url, subject string, opts ...subscriber.ReplayOption) *numberReader {
 	t.Helper()
+	r := connectNumberReader(t, url, subscriber.Config{})
+	testenv.Must(t, r.subscribe(subject, opts...))
+	return r
+}
+
+// connectNumberReader sets OnEvent. With a Dial in cfg, the door has no effect.
+func connectNumberReader(t *testing.T, url string, cfg subscriber.Config) *numberReader {
+	t.Helper()
 	r := &numberReader{door: newDoor()}
-	sub := connect(t, url, subscriber.Config{Dial: r.dial, OnEvent: r.events.Add})
-	_, err := sub.SubscribeFunc(subject, func(m *subscriber.Msg) {
+	cfg.OnEvent = r.events.Add
+	if cfg.Dial == nil {
+		cfg.Dial = r.dial
+	}
+	r.sub = connect(t, url, cfg)
+	return r
+}
+
+func (r *numberReader) subscribe(subject string, opts ...subscriber.ReplayOption) error {
+	_, err := r.sub.SubscribeFunc(subject, func(m *subscriber.Msg) {
 		n, _ := strconv.Atoi(string(m.Data))
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.got = append(r.got, n)
 	}, subscriber.Replay(opts...))
-	testenv.Must(t, err)
-	return r
+	return err
 }
 
 func (r *numberReader) numbers() []int {
