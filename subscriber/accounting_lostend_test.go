@@ -75,11 +75,14 @@ func (s *schedule) loseEnd() {
 		w.end(oneOf(s.random, byClose, byDrain, byKill))
 	}
 	consumer := oneOf(s.random, goesBack, isLost, isAhead)
+	if w.setback == bySlowRestore && consumer == isAhead { // no backup has such a consumer
+		consumer = goesBack
+	}
 	if w.setback == byPowerLoss || consumer == isAhead || s.random.IntN(2) == 0 {
 		w.setLink(linkCut)
 	}
 	end, position := len(w.current()), w.lastHandledSeq()
-	if w.setback == bySlowRestore && consumer != isAhead { // no backup has a consumer that is ahead
+	if w.setback == bySlowRestore {
 		s.restoreSlowly(earlier, consumer)
 	} else {
 		w.goBack(earlier, consumer)

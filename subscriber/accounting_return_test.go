@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"testing"
 	"time"
 
+	"vigil/broker"
 	"vigil/internal/protocol/jsapi"
 	"vigil/internal/testenv"
+	"vigil/subscriber"
 )
 
 // This file has the faults in which the stream is shorter for a while, and then has the same messages again.
@@ -121,4 +125,24 @@ func (w *world) checkDownloads() []string {
 		return []string{fmt.Sprintf("rule 8: the checks have downloaded %d large messages", n)}
 	}
 	return nil
+}
+
+// The messages of another origin are old, and have sequences that the reader has passed. But it has never had them.
+func TestMirrorOfAnotherOriginIsReadWhole(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.add(t, "OTHER", nil, "other")
+		p.fill(t, "other", 3, 1)
+		time.Sleep(time.Second)
+		p.fill(t, "a", 5, 1)
+		p.add(t, "M", map[string]any{"mirror": jsapi.Source{Name: "S"}})
+		reader := newCutReader(t, p.url, p.dial)
+		s := mustSubscribe(t, reader.Subscriber, ">", subscriber.Replay(subscriber.FromStream("M"), subscriber.FromBeginning()))
+		take(t, s, 5)
+		time.Sleep(time.Second) // the next mirror needs another creation time
+		p.api(t, "STREAM.DELETE.M", nil)
+		p.add(t, "M", map[string]any{"mirror": jsapi.Source{Name: "OTHER"}})
+		if got := sequencesOf(take(t, s, 3)); !slices.Equal(got, []uint64{1, 2, 3}) {
+			t.Errorf("got %v", got)
+		}
+	})
 }

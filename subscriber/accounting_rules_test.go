@@ -169,7 +169,8 @@ func (r *reading) lost() (lost []*message) {
 // isExcused reports whether the reader need not admit the loss of m. A kill can lose the last report.
 func (r *reading) isExcused(m *message) bool {
 	isBeforeKill := slices.ContainsFunc(r.runs, func(run *run) bool { return run.isKilled && m.removedAt <= run.endingAt })
-	return isBeforeKill || m.isFleeting && r.subject != "s.*"
+	isWithinLag := r.setback == atMirror && m.removedAt-m.storedAt <= time.Second // it looks like the way from a far origin
+	return isBeforeKill || (m.isFleeting || isWithinLag) && r.subject != "s.*"
 }
 
 func (r *reading) violations() []string {

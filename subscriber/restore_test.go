@@ -97,6 +97,7 @@ func TestReadersOutlastARestore(t *testing.T) {
 	for name, scene := range map[string]restoreScene{
 		"one server":                           {replicas: 1},
 		"one server, readers first":            {replicas: 1, readersFirst: true},
+		"one server, empty at first":           {replicas: 1, beginsEmpty: true},
 		"one server, TLS and narrow logins":    {replicas: 1, isSecure: true},
 		"one server, a work queue":             {replicas: 1, isWorkQueue: true},
 		"three servers":                        {replicas: 3},
@@ -132,7 +133,7 @@ type restoreRun struct {
 }
 
 func (s restoreScene) run(t *testing.T) {
-	if s.replicas > 1 || s.isWorkQueue {
+	if s.replicas > 1 || s.isWorkQueue || s.beginsEmpty {
 		natsserver.Need(t, "2.15", "a stream that is visible during its restore")
 	}
 	r := s.start(t)

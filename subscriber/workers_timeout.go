@@ -67,6 +67,7 @@ func (t *jobTimer) handOn() {
 	w.mu.Unlock()
 	t.isOverdue.Store(true)
 	if w.ctx.Err() == nil { // after Close, the job returns after ack_wait
+		w.sub.queue.addOpenJob()
 		w.answer(subject, ackNak)
 		err := fmt.Errorf("job %d has exceeded its JobTimeout of %v, and is handed on; "+
 			"look for a call that blocks the handler, or raise the timeout", t.job.seq, t.limit)

@@ -2,10 +2,7 @@ package jsapi
 
 //vigil:pure
 
-import (
-	"strconv"
-	"time"
-)
+import "time"
 
 // From 2.15 on, nats-server shows a stream while a restore still fills it, and no field says so. A single server
 // adds the consumers first. A cluster lists them only at the end.
@@ -25,9 +22,8 @@ func (s *Stream) MayBeInRestore() bool { return s.mayShowRestore() && s.HasOlder
 func (s *Stream) MayAwaitRestore() bool { return s.mayShowRestore() && s.State.Messages == 0 }
 
 func (s *Stream) mayShowRestore() bool {
-	level, _ := strconv.Atoi(s.Config.Metadata["_nats.level"])
 	isYoung := s.Timestamp.Sub(s.Created) < maxRestoreTime
-	return level >= levelWithVisibleRestore && isYoung && s.Config.Mirror == nil
+	return s.apiLevel() >= levelWithVisibleRestore && isYoung && s.Config.Mirror == nil
 }
 
 // EndsWithOlderMessage reports whether the stream has messages, but none from after its creation.

@@ -10,6 +10,9 @@ import (
 // This file has the requests that look up a place in a stream. Each is sent only once: a reader must also work with a
 // login or an import that lacks it.
 
+// lookupInactive ends the consumer of StartAt if the login may not delete it.
+const lookupInactive = 5 * time.Second
+
 // Message requests the message with this sequence. The result is zero if the stream lacks it.
 func (s *Source) Message(ctx context.Context, caller Caller, stream string, seq uint64) (jsapi.Message, error) {
 	return s.getMessage(ctx, caller, stream, jsapi.GetMessage{Seq: seq})
@@ -48,11 +51,12 @@ type Start struct {
 // that start, and deletes it. A work queue refuses that consumer.
 func (s *Source) StartAt(ctx context.Context, caller Caller, stream *jsapi.Stream, t time.Time) (Start, error) {
 	caller.IsOptional, caller.IsQuiet = true, true
-	config := jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverTime, StartTime: new(t.UTC())}
+	config := jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverTime, StartTime: new(t.UTC()), InactiveThreshold: lookupInactive}
 	made, err := s.createEphemeral(ctx, caller, stream, config)
 	if err != nil {
 		return Start{}, err
 	}
+	s.Client.conn.MarkOptional(s.Client.apiSubject(jsapi.DeleteConsumer(stream.Config.Name, made.Name)))
 	s.Client.DeleteConsumer(stream.Config.Name, made.Name)
 	if !made.ShowsPosition() {
 		return Start{}, nil

@@ -15,37 +15,49 @@ const (
 	emptyPollInterval = 250 * time.Millisecond
 )
 
-// checkRestore returns ErrInRestore if a restore still fills the stream, and the reader must wait for it.
-// consumer is the durable one, or nil.
-func (s *Source) checkRestore(ctx context.Context, caller Caller, stream *jsapi.Stream, consumer *jsapi.Consumer) error {
-	if consumer != nil {
-		return s.checkAhead(ctx, caller, stream, consumer)
-	}
-	hasPosition := s.Client.host.HasPosition()
+// restoreSign is what the states of a stream and its durable consumer show about a restore.
+type restoreSign uint8
+
+const (
+	noRestore      restoreSign = iota
+	showsRestore               // no further look is needed
+	mayGrow                    // a restore would add more old messages
+	mayGetOldFirst             // the stream is empty; a restore would begin with an old message
+)
+
+// signOfRestore judges a stream and its durable consumer, which may be nil. Only a consumer that is missing or ahead
+// makes a reader wait.
+func signOfRestore(stream *jsapi.Stream, consumer *jsapi.Consumer, hasPosition bool) restoreSign {
+	isMissing := consumer == nil
+	isAhead := !isMissing && consumer.IsAheadOf(stream)
+	// Such a reader finds its place again after any wait. But an interest stream drops messages without a consumer.
+	canWait := hasPosition && stream.Config.Retention != jsapi.Interest
+	// A cluster lists the consumers of a backup only at the end. One that is created before with such a name may never answer.
+	isClustered := stream.Cluster.Name != ""
 	switch {
-	case stream.MayBeInRestore() && (hasPosition || stream.Cluster.Name != ""):
-		// A cluster lists the consumers of a backup only afterwards. One that is created before with such a name may never answer.
-		return s.watchGrowth(ctx, caller, stream)
-	case stream.MayAwaitRestore() && hasPosition && stream.Config.Retention != jsapi.Interest:
-		// A new interest stream would drop its messages meanwhile.
-		return s.watchEmpty(ctx, caller, stream)
+	case isAhead && consumer.IsInRestoreOf(stream) && (stream.EndsWithOlderMessage() || stream.MayAwaitRestore() && canWait):
+		return showsRestore
+	case stream.MayBeInRestore() && (isAhead || isMissing && (hasPosition || isClustered)):
+		return mayGrow
+	case stream.MayAwaitRestore() && (isAhead || isMissing && canWait):
+		return mayGetOldFirst
 	}
-	return nil
+	return noRestore
 }
 
-// checkAhead returns ErrInRestore if the consumer is ahead of its stream only because a restore still runs.
-func (s *Source) checkAhead(ctx context.Context, caller Caller, stream *jsapi.Stream, consumer *jsapi.Consumer) error {
-	switch {
-	case !consumer.IsAheadOf(stream):
-		return nil
-	case consumer.IsInRestoreOf(stream) && stream.EndsWithOlderMessage():
-		return ErrInRestore
-	case stream.MayBeInRestore(): // or it has lost its end soon after its restore
-		return s.watchGrowth(ctx, caller, stream)
-	case stream.MayAwaitRestore():
-		return s.watchEmpty(ctx, caller, stream)
+// checkRestore returns ErrInRestore if a restore still fills the stream, and the reader must wait for it.
+func (s *Source) checkRestore(
+	ctx context.Context, caller Caller, stream *jsapi.Stream, consumer *jsapi.Consumer,
+) (hasWaited bool, err error) {
+	switch signOfRestore(stream, consumer, s.Client.host.HasPosition()) {
+	case showsRestore:
+		return false, ErrInRestore
+	case mayGrow:
+		return true, s.watchGrowth(ctx, caller, stream)
+	case mayGetOldFirst:
+		return true, s.watchEmpty(ctx, caller, stream)
 	}
-	return nil
+	return false, nil
 }
 
 // watchGrowth returns ErrInRestore if the stream gets more old messages.

@@ -49,8 +49,8 @@ delivered yet (unread), and by the delivered ones that wait for an ack (unacked)
 
 A consumer that is "ahead by N" skips the stream's next N messages. That happens if
 the stream was created again, and its reader has continued at the old position.
-One that is "in restore" waits until a restore from a backup has added the messages
-up to its position. Keep it: it skips nothing.`,
+One that is "in restore" seems to wait until a restore from a backup has added the
+messages up to its position. Keep it while that restore runs.`,
 		Args:    cobra.ExactArgs(1),
 		PreRunE: checkName,
 		RunE: func(cmd *cobra.Command, args []string) error {
