@@ -66,11 +66,13 @@ func scenes(kind networkKind) (all []scene) {
 	return all
 }
 
-// The quick tests take each fault on each path, every other one with TLS.
+// The quick tests take every fifth pair of a fault and a path, and the faults with a cluster. Every other pair has TLS.
 func TestInMemory(t *testing.T) {
 	all := scenes(inMemory)
 	for i, s := range all {
-		isQuick := s.hasTLS == (i/2%2 == 1)
+		pair := i / 2
+		hasCluster := s.fault == diesAfterCut || s.fault == standbyAnswersFirst
+		isQuick := (pair%5 == 0 || hasCluster) && s.hasTLS == (pair%2 == 1)
 		if !isQuick && !testenv.All() {
 			continue
 		}
