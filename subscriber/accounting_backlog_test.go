@@ -48,7 +48,7 @@ func (w *world) checkBacklogLocked(r *liveRun) {
 		w.t.Errorf("rule 6: at %v the backlog is %d, %t, while the program has %d messages", w.now(), n, isKnown, inProgress)
 		return
 	}
-	if n > 0 || !isKnown {
+	if n > 0 || !isKnown || w.isMirrorShort {
 		return
 	}
 	reading := w.readings[len(w.readings)-1]

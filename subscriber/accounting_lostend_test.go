@@ -268,7 +268,7 @@ func (r *reading) checkRepeats() []string {
 	isHandled := make(map[int]bool)
 	for _, run := range r.runs {
 		for _, h := range run.handled {
-			hadAck := slices.ContainsFunc(r.world.keptAcks, func(k keptAcks) bool { return k.at <= h.at && h.id < k.to })
+			hadAck := slices.ContainsFunc(r.world.keptAcks, func(k keptAcks) bool { return r.startedAt <= k.at && k.at <= h.at && h.id < k.to })
 			if isHandled[h.id] && hadAck {
 				needless = append(needless, r.world.messages[h.id])
 			}

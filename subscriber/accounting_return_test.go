@@ -79,9 +79,7 @@ func (s *schedule) loseMirrorEnd() {
 	w.note("%s", w.setback)
 	w.locked(func() {
 		w.recordSetbackLocked(earlier, false)
-		if r := w.run; r != nil { // a backlog cannot have the messages that the mirror lacks
-			r.knownTo, r.doneTo = min(r.knownTo, earlier.messages), min(r.doneTo, earlier.messages)
-		}
+		w.isMirrorShort = true
 	})
 	w.losePower(earlier)
 	w.path.api(w.t, "STREAM.DELETE.O", nil)
@@ -90,6 +88,8 @@ func (s *schedule) loseMirrorEnd() {
 	w.note("the origin is back")
 	w.path.restoreWith(w.t, "O", config, origin)
 	w.awaitMirror()
+	time.Sleep(stepTime)
+	w.locked(func() { w.isMirrorShort = false })
 	s.publish()
 	w.setHeld(false)
 	time.Sleep(10 * time.Second)

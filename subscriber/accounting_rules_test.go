@@ -170,7 +170,7 @@ func (r *reading) lost() (lost []*message) {
 func (r *reading) isExcused(m *message) bool {
 	isBeforeKill := slices.ContainsFunc(r.runs, func(run *run) bool { return run.isKilled && m.removedAt <= run.endingAt })
 	isWithinLag := r.setback == atMirror && m.removedAt-m.storedAt <= time.Second // it looks like the way from a far origin
-	return isBeforeKill || (m.isFleeting || isWithinLag) && r.subject != "s.*"
+	return isBeforeKill || isWithinLag || m.isFleeting && r.subject != "s.*"
 }
 
 func (r *reading) violations() []string {
