@@ -201,6 +201,8 @@ func (r *reading) checkOrder() []string {
 			switch {
 			case m.isUndone && h.at > m.removedAt: // it has no place in the stream's order
 				continue
+			case r.mayRepeat(h.at) && r.world.hasRouteFaults && m.removedAt < h.at && earlier == nil && h.id < highest:
+				continue // a late delivery from before the setback looks like one after a reset of the consumer
 			case r.mayRepeat(h.at) && (earlier != nil || r.isOlder(m) || m.isHidden):
 				continue
 			case !r.isFor(m):
