@@ -19,7 +19,7 @@ var (
 )
 
 // seedsThatHaveFailed always run.
-var seedsThatHaveFailed = []int{29, 92, 108, 425, 1195, 1205, 1276, 1821, 2076, 2378, 3099, 3562, 3822, 3861, 4911}
+var seedsThatHaveFailed = []int{29, 92, 108, 425, 722, 1195, 1205, 1276, 1821, 2076, 2378, 3099, 3562, 3822, 3861, 4911}
 
 // plot is the kind of a schedule. Each seed has one of each kind.
 type plot string
