@@ -1,8 +1,6 @@
 package guard_test
 
 import (
-	"fmt"
-	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,28 +40,22 @@ func TestOneServerReachesMaxReconnects(t *testing.T) {
 	}
 }
 
-// preferFirst is a nats.ReconnectToServer that chooses the other server after three attempts at url. It uses reflection,
-// because the oldest nats.go lacks that option.
+// preferFirst chooses the other server after three attempts at url.
 func preferFirst(url string) nats.Option {
-	return func(o *nats.Options) error {
-		callback := reflect.ValueOf(o).Elem().FieldByName("ReconnectToServerCB")
-		callback.Set(reflect.MakeFunc(callback.Type(), func(args []reflect.Value) []reflect.Value {
-			first, other := args[0].Index(0), args[0].Index(1)
-			if first.FieldByName("URL").Interface().(fmt.Stringer).String() != url {
-				first, other = other, first
-			}
-			if first.FieldByName("Reconnects").Int() < 3 {
-				return []reflect.Value{first.Addr(), reflect.ValueOf(time.Second)}
-			}
-			return []reflect.Value{other.Addr(), reflect.ValueOf(time.Second)}
-		}))
-		return nil
-	}
+	return nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+		first, other := &servers[0], &servers[1]
+		if first.URL.String() != url {
+			first, other = other, first
+		}
+		if first.Reconnects < 3 {
+			return first, time.Second
+		}
+		return other, time.Second
+	})
 }
 
 // The guard does not count early attempts towards MaxReconnects. But a program's callback must see them.
 func TestCallbackLeavesADeadServer(t *testing.T) {
-	needServerChoice(t)
 	synctest.Test(t, func(t *testing.T) {
 		network := new(memoryNetwork)
 		first, second := network.start(t), network.start(t)

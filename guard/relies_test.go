@@ -78,13 +78,13 @@ func (a *asked) Done() <-chan struct{} {
 func TestReliesOnNATSGo(t *testing.T) {
 	b := startBroker(t)
 	w := &wire{}
-	delays, told, logins := make(chan int, 9), make(chan error, 9), atomic.Int64{}
+	told, logins := make(chan error, 9), atomic.Int64{}
 	nc, err := natsConnect(b.URL(), nats.SetCustomDialer(w), nats.MaxReconnects(-1), nats.ReconnectWait(time.Hour),
 		func(o *nats.Options) error {
 			o.UserJWT = func() (string, error) { logins.Add(1); return "", nil }
 			return nil
 		},
-		nats.CustomReconnectDelay(func(n int) time.Duration { delays <- n; return 0 }),
+		nats.CustomReconnectDelay(func(int) time.Duration { return 0 }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { told <- err }))
 	if err != nil {
 		t.Fatalf("nats.go %s: an empty JWT from UserJWT makes the login fail: look at hookLogin in hooks.go: %v", nats.Version, err)
@@ -109,10 +109,7 @@ func TestReliesOnNATSGo(t *testing.T) {
 	cause := errors.New("the guard's cause")
 	w.fails.Store(&cause)
 	w.last.Load().Close()
-	testenv.Await(t, "CONNECTED after a closed socket (look at hookDelay in servers.go, and follow in guard.go)", connected)
-	if n := <-delays; n != 1 {
-		t.Errorf("nats.go %s: the first delay behind a loss is number %d, want 1: look at hookDelay in servers.go", nats.Version, n)
-	}
+	testenv.Await(t, "CONNECTED after a closed socket (look at follow in guard.go)", connected)
 	if err := <-told; !errors.Is(err, cause) {
 		t.Errorf("nats.go %s: DisconnectErrHandler gets %v, not what the transport said: look at endOnError in transport/close.go", nats.Version, err)
 	}
@@ -124,12 +121,12 @@ func TestReliesOnNATSGo(t *testing.T) {
 	}
 }
 
-// The guard works with the oldest release of nats.go that it supports, the first that lets it choose the server, and
-// the two newest. The test gets them from the module proxy.
+// The guard works with the oldest release of nats.go that it supports, and the two newest.
+// The test gets them from the module proxy.
 func TestNATSGoVersions(t *testing.T) {
 	testenv.NeedLong(t)
 	releases := natsReleases(t)
-	for _, version := range append([]string{"v1.44.0", "v1.49.0"}, releases[len(releases)-2:]...) {
+	for _, version := range append([]string{"v1.49.0"}, releases[len(releases)-2:]...) {
 		t.Run(version, func(t *testing.T) {
 			if version == "v"+nats.Version {
 				t.Skip("SKIP: all other tests run with this one")
@@ -148,7 +145,7 @@ func TestNATSGoVersions(t *testing.T) {
 func TestCheckAcceptsEachRelease(t *testing.T) {
 	testenv.NeedLong(t)
 	releases := natsReleases(t)
-	oldest := slices.Index(releases, "v1.44.0")
+	oldest := slices.Index(releases, "v1.49.0")
 	if oldest < 0 {
 		t.Fatalf("releases of nats.go: %v", releases)
 	}

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"context"
-	"math/rand/v2"
 	"net/url"
 	"slices"
 	"strings"
@@ -224,15 +223,25 @@ func (g *guard) preferOtherServer() {
 
 // hookServerChoice makes nats.go dial the guard's candidate without a delay.
 func (g *guard) hookServerChoice(o *nats.Options) {
-	switch {
-	case !natsprivate.CanChooseServer:
-		g.hookDelay(o)
-	case o.MaxReconnect != 0: // with 0, nats.go tries each server once; a chooser would change that
-		natsprivate.SetChooser(o, &chooser{guard: g})
+	if o.MaxReconnect == 0 { // nats.go then tries each server once; a chooser would change that
+		return
+	}
+	c, own := &chooser{guard: g}, o.ReconnectToServerCB
+	o.ReconnectToServerCB = func(servers []nats.Server, info nats.ServerInfo) (*nats.Server, time.Duration) {
+		c.setServers(servers)
+		if own != nil {
+			if choice, delay := own(servers, info); choice != nil {
+				return choice, delay
+			}
+		}
+		if i := c.choose(); i >= 0 {
+			return &servers[i], 0
+		}
+		return nil, 0
 	}
 }
 
-// chooser is the guard's natsprivate.Chooser. nats.go's lock guards it.
+// chooser chooses the server for each attempt to reconnect. nats.go's lock guards it.
 //
 // With a chooser, nats.go removes a server from its list when that server has reached
 // MaxReconnects. It then cannot find the server that follows the removed one, and would close the
@@ -244,7 +253,8 @@ type chooser struct {
 	hasRemoved bool     // nats.go has removed a server since the previous attempt
 }
 
-func (c *chooser) SetServers(servers []natsprivate.Server) {
+// setServers is called before each attempt.
+func (c *chooser) setServers(servers []nats.Server) {
 	wereNearLimit := c.nearLimit
 	c.servers = nil
 	c.nearLimit = nil
@@ -258,7 +268,8 @@ func (c *chooser) SetServers(servers []natsprivate.Server) {
 	c.hasRemoved = slices.ContainsFunc(wereNearLimit, isGone)
 }
 
-func (c *chooser) Choose() int {
+// choose returns the index of the server to dial without a delay. With -1, nats.go chooses.
+func (c *chooser) choose() int {
 	c.guard.followPlan(c.servers)
 	for i, u := range c.servers {
 		isCandidate := c.guard.chooseCandidate(u)
@@ -272,38 +283,12 @@ func (c *chooser) Choose() int {
 	return -1
 }
 
-// hookDelay is for releases of nats.go that always try their servers in order, and wait before the
-// last one. It omits this wait if there is a candidate. The guard searches in the same order, so
-// nats.go usually dials the candidate first.
-func (g *guard) hookDelay(o *nats.Options) {
-	own := o.CustomReconnectDelayCB
-	o.CustomReconnectDelayCB = func(rounds int) time.Duration {
-		hasCandidate := g.chooseCandidate(nil)
-		switch {
-		case hasCandidate:
-			return 0
-		case own != nil:
-			return own(rounds)
-		}
-		// This is nats.go's own wait, which the callback replaces.
-		jitter := o.ReconnectJitter
-		if o.Secure || o.TLSConfig != nil {
-			jitter = o.ReconnectJitterTLS
-		}
-		return o.ReconnectWait + rand.N(max(jitter, 1))
-	}
-}
-
-// chooseCandidate reports whether server is the candidate; nil matches every candidate. It returns
-// true only once for each candidate.
+// chooseCandidate reports whether server is the candidate. It returns true only once for each candidate.
 func (g *guard) chooseCandidate(server *url.URL) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	next := g.candidate
-	if next == nil || next.isChosen {
-		return false
-	}
-	if server != nil && server.Host != next.URL.Host {
+	if next == nil || next.isChosen || server.Host != next.URL.Host {
 		return false
 	}
 	next.isChosen = true

@@ -36,17 +36,13 @@ func TestSetServerPoolTurnsTLSOn(t *testing.T) {
 	guarded := Option(Config{Heartbeat: heartbeat.Within(testenv.Patience)})
 	nc := testenv.MustGet[*nats.Conn](t)(nats.Connect(plain.String(), nats.Timeout(testenv.Patience), guarded))
 	defer nc.Close()
-	pool, ok := any(nc).(interface{ SetServerPool([]string) error })
-	if !ok {
-		t.Skip("SKIP: this release of nats.go has no SetServerPool")
-	}
 	g := guardOf(nc)
 	testenv.Eventually(t, "the server's version", func() bool { return Status(nc).ServerVersion != "" })
 	target := search.Target{URL: plain, Address: plain.Host}
 	var logins sync.WaitGroup
 	logins.Go(func() { g.clientSpeaksFirst(plain) })
 	logins.Go(func() { g.reconnectOptions(target) })
-	testenv.Must(t, pool.SetServerPool([]string{plain.String(), "tls://" + plain.Host}))
+	testenv.Must(t, nc.SetServerPool([]string{plain.String(), "tls://" + plain.Host}))
 	logins.Wait()
 	if got := g.reconnectOptions(target).Secure; got != nc.Opts.Secure {
 		t.Errorf("Secure is %v for the guard, and %v for nats.go", got, nc.Opts.Secure)

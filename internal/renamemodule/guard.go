@@ -10,7 +10,7 @@ import (
 )
 
 // The oldest releases with which the guard works. The small module exists so that a program can keep an old nats.go.
-const oldestGo, oldestNATS = "1.27.0", "v1.44.0"
+const oldestGo, oldestNATS = "1.27.0", "v1.49.0"
 
 // guardModule returns the files of a module that has only the guard, package health, and the packages that they import, without tests.
 // Their texts still have the module path oldPath.

@@ -172,11 +172,11 @@ func TestOnlyTheGuard(t *testing.T) {
 	repository(t).run(t, "go", "run", "./internal/renamemodule", "-guard", address, small.dir)
 
 	app := shell{t.TempDir(), []string{"GOWORK=off"}}
-	app.write(t, "go.mod", "module app\n\ngo 1.27.0\n\nrequire github.com/nats-io/nats.go v1.44.0\n")
+	app.write(t, "go.mod", "module app\n\ngo 1.27.0\n\nrequire github.com/nats-io/nats.go v1.49.0\n")
 	app.write(t, "main.go", strings.ReplaceAll(guardedProgram, "PATH", address))
 	app.run(t, "go", "mod", "edit", "-require="+address+"@v0.1.0", "-replace="+address+"="+small.dir)
 	app.run(t, "go", "mod", "tidy")
-	if got := app.run(t, "go", "run", ".", brokertest.Start(t).URL()); got != "1.44.0 true\n" {
+	if got := app.run(t, "go", "run", ".", brokertest.Start(t).URL()); got != "1.49.0 true\n" {
 		t.Errorf("the program prints %q", got)
 	}
 }
