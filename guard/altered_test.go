@@ -7,8 +7,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
@@ -20,6 +23,9 @@ const natsModule = "github.com/nats-io/nats.go"
 
 // alterationEnv selects one alteration in the copy of nats.go, so that one build serves for all.
 const alterationEnv = "VIGIL_TEST_ALTERATION"
+
+// deletedConsumer is a value of alterationEnv that alters nothing, and selects printReaderReports.
+const deletedConsumer = "a consumer is deleted"
 
 // alterations change the behaviour of nats.go, but no name and no type. Each adds code at the start of a function
 // or another block.
@@ -50,6 +56,10 @@ var alterations = map[string]struct{ block, code, wantReason string }{
 
 // Subscribe falls back with a copy of nats.go whose behaviour or fields have changed, and gives the reason.
 func TestAlteredNATSGo(t *testing.T) {
+	if os.Getenv(alterationEnv) == deletedConsumer {
+		printReaderReports(t)
+		return
+	}
 	if os.Getenv(alterationEnv) != "" {
 		printProtectionErr(t)
 		return
@@ -76,6 +86,11 @@ func TestAlteredNATSGo(t *testing.T) {
 		program := buildWithAlteredNATS(t, strings.NewReplacer("permissionsErr", "denied").Replace)
 		expectReason(t, program, "none", "have changed: permissionsErr")
 	})
+	t.Run("filters is renamed: the guard only loses this feature", func(t *testing.T) {
+		program := buildWithAlteredNATS(t, strings.NewReplacer("nc.filters", "nc.sieves", "\tfilters ", "\tsieves ").Replace)
+		expectReason(t, program, "none", connection.ErrNoCluster.Error())
+		expectReason(t, program, deletedConsumer, "reports of the reader: 0")
+	})
 }
 
 // printProtectionErr runs with the altered nats.go. It exits, because that may have blocked a goroutine for good.
@@ -88,6 +103,18 @@ func printProtectionErr(t *testing.T) {
 	testenv.Eventually(t, "a reason", func() bool { return guard.Status(nc).ProtectionErr != nil })
 	fmt.Println(guard.Status(nc).ProtectionErr)
 	os.Exit(0)
+}
+
+// printReaderReports runs with the altered nats.go. The reader must work until its consumer is deleted.
+func printReaderReports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startReaderScene(t, brokertest.Config{})
+		s.consume(s.addConsumer(jetstream.ConsumerConfig{Durable: "billing"}))
+		s.expectDelivery()
+		testenv.Must(t, s.operator.DeleteConsumer(t.Context(), "ORDERS", "billing"))
+		time.Sleep(reportTime)
+		fmt.Println("reports of the reader:", s.events.count(connection.EventStalled))
+	})
 }
 
 func expectReason(t *testing.T, program, alteration, want string) {

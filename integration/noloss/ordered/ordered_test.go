@@ -1,6 +1,6 @@
 //go:build slow
 
-// Package ordered_test tests the advice of docs/cluster.md for nats.go's ordered consumer. example_test.go has the code that users copy.
+// Package ordered_test tests in a real cluster that the guard cures nats.go's ordered consumer, with default settings.
 package ordered_test
 
 import (
@@ -107,6 +107,36 @@ func store(t *testing.T, js jetstream.JetStream, order string) {
 	})
 }
 
+// consumeOrders calls handle for each order, until ctx ends.
+func consumeOrders(ctx context.Context, consumer jetstream.Consumer, handle func(jetstream.Msg)) error {
+	running, err := consumer.Consume(handle)
+	if err != nil {
+		return err
+	}
+	defer running.Stop()
+	<-ctx.Done()
+	return nil
+}
+
+// readOrders does the same with Messages.
+func readOrders(ctx context.Context, consumer jetstream.Consumer, handle func(jetstream.Msg)) error {
+	messages, err := consumer.Messages()
+	if err != nil {
+		return err
+	}
+	defer messages.Stop()
+	for {
+		m, err := messages.Next(jetstream.NextContext(ctx))
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		handle(m)
+	}
+}
+
 // reader records the orders that reach a handler.
 type reader struct {
 	kind string // fixed after construction
@@ -115,11 +145,12 @@ type reader struct {
 	handled []string // guarded by mu
 }
 
-func startReader(t *testing.T, kind string, js jetstream.JetStream, read func(context.Context, jetstream.JetStream, func(jetstream.Msg)) error) *reader {
+func startReader(t *testing.T, kind string, js jetstream.JetStream, read func(context.Context, jetstream.Consumer, func(jetstream.Msg)) error) *reader {
+	consumer := testenv.MustGet[jetstream.Consumer](t)(js.OrderedConsumer(t.Context(), "ORDERS", jetstream.OrderedConsumerConfig{}))
 	r := &reader{kind: kind}
 	var running sync.WaitGroup
 	running.Go(func() { // the end of the test ends it, and the cleanup waits for it
-		err := read(t.Context(), js, func(m jetstream.Msg) {
+		err := read(t.Context(), consumer, func(m jetstream.Msg) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.handled = append(r.handled, string(m.Data()))
