@@ -31,5 +31,5 @@ tests:
           - exp_labels: {job: j, instance: app, client: subscriber, name: billing, severity: critical}
             exp_annotations:
               summary: The subscriber billing at app has not been able to read its stream for a minute
-              description: A subscription receives nothing. Read the reason in the program's /readyz. Check the stream, the subject, the consumer and the permissions. The consumer may be paused, at its max_ack_pending, or at a stuck replica. The program then stays ready, and a restart seldom helps.
+              description: A subscription receives nothing. Read the reason in /readyz, or in the log. Check the stream, the subject, the consumer and the permissions. The consumer may be deleted, expired, paused, at its max_ack_pending, or at a stuck replica. The program may stay ready. With the guard or the proxy, start the reader again after the repair. Vigil's subscriber continues by itself.
       - {eval_time: 3m, alertname: ReplayFailed, exp_alerts: []}
