@@ -19,6 +19,8 @@ const (
 	maxSilence = time.Minute
 	// maxConsumeHeartbeat limits the heartbeat that nats.go's Consume chooses: half of a request's time.
 	maxConsumeHeartbeat = 30 * time.Second
+	// fetchHeartbeat is the one that nats.go's Fetch chooses for a request of 10 s or more.
+	fetchHeartbeat = 5 * time.Second
 )
 
 // pullReader has the pull requests to one consumer. Several calls of Consume or Fetch for it count as one reader.
@@ -126,7 +128,7 @@ func (r *pullReader) handleStatus(a Answer, now time.Time) {
 			"create it again, with a durable name or a longer inactive threshold", r.consumer)
 	case isConflict("consumer deleted"):
 		r.refuse(now, "consumer %s was deleted while the program read it; create it again, and start the reader again", r.consumer)
-		r.hasEnded = r.endsSilently(a.Receiver)
+		r.hasEnded, r.heardAt = r.endsSilently(a.Receiver), now
 	case isConflict("exceeded maxrequest"):
 		r.refuse(now, "consumer %s refuses the program's requests (%.100s); ask for less, or raise that limit", r.consumer, a.Description)
 	default:
@@ -139,17 +141,16 @@ func (r *pullReader) handleStatus(a Answer, now time.Time) {
 	}
 }
 
-// endsSilently reports whether the deletion of the consumer ends the reader without an error for its program.
-// A relay must tell that from the requests. A fetch, which returns the error, has an inbox of its own.
+// endsSilently reports whether the deletion of the consumer ends the reader without an error for its program. Only nats.go's
+// Consume is known to do that. The consume of nats.js stays subscribed, and continues if the consumer is created again.
 func (r *pullReader) endsSilently(receiver Receiver) bool {
-	readsOn := r.isInboxReused && r.pull.Heartbeat > 0
-	switch receiver {
-	case AnyLibrary:
-		return readsOn
-	case AnyOfNATSGo: // its Fetch has a shorter heartbeat, or none
-		return readsOn || r.pull.Heartbeat > 0 && r.pull.Heartbeat >= min(r.pull.Expires/2, maxConsumeHeartbeat)
+	if receiver != AnyOfNATSGo {
+		return receiver == Consume
 	}
-	return receiver == Consume
+	// A relay must tell Consume from Fetch, which returns the error. Fetch has a new inbox for each request, and another heartbeat.
+	heartbeat := r.pull.Heartbeat
+	hasConsumeHeartbeat := heartbeat != fetchHeartbeat && heartbeat >= min(r.pull.Expires/2, maxConsumeHeartbeat)
+	return heartbeat > 0 && (r.isInboxReused || hasConsumeHeartbeat)
 }
 
 func (r *pullReader) refuse(now time.Time, format string, args ...any) {
@@ -168,7 +169,13 @@ func (r *pullReader) endRefusal(now time.Time) {
 
 // isSilent reports whether the heartbeats for a request are overdue.
 func (r *pullReader) isSilent(now time.Time) bool {
-	return r.owed > 0 && now.Sub(r.heardAt) > max(maxSilence, 3*r.pull.Heartbeat)
+	silence, limit := now.Sub(r.heardAt), max(maxSilence, 3*r.pull.Heartbeat)
+	// At an idle stream, the request with which a library recovers gets its first answer only with the heartbeat.
+	mayHaveRecovered := r.alarm.err == nil && now.Sub(r.requestedAt) < r.pull.Heartbeat+refusalTime
+	if mayHaveRecovered {
+		limit += limit / 2
+	}
+	return r.owed > 0 && silence > limit
 }
 
 // reason returns why r is deaf, or nil.

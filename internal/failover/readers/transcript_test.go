@@ -74,11 +74,12 @@ func newScene(t *testing.T, out *strings.Builder) *scene {
 
 // pulls has the requests of some ways to read.
 var pulls = map[string]jsapi.Pull{
-	"consume":  {Batch: 100, Expires: 30 * time.Second, Heartbeat: 15 * time.Second}, // also the fetch of nats.js
-	"one":      {Batch: 1, Expires: 30 * time.Second, Heartbeat: 15 * time.Second},
-	"fetch":    {Batch: 10, Expires: 30 * time.Second, Heartbeat: 5 * time.Second},
-	"poll":     {Batch: 10, Expires: time.Second},
-	"patience": {Batch: 100, Expires: 5 * time.Minute, Heartbeat: 30 * time.Second},
+	"consume":     {Batch: 100, Expires: 30 * time.Second, Heartbeat: 15 * time.Second}, // also the fetch of nats.js
+	"one":         {Batch: 1, Expires: 30 * time.Second, Heartbeat: 15 * time.Second},
+	"fetch":       {Batch: 10, Expires: 30 * time.Second, Heartbeat: 5 * time.Second},
+	"short-fetch": {Batch: 10, Expires: 10 * time.Second, Heartbeat: 5 * time.Second},
+	"poll":        {Batch: 10, Expires: time.Second},
+	"patience":    {Batch: 100, Expires: 5 * time.Minute, Heartbeat: 30 * time.Second},
 }
 
 var receivers = map[string]Receiver{"library": AnyLibrary, "nats.go": AnyOfNATSGo, "Consume": Consume, "Fetch": ReturnsError}
