@@ -25,6 +25,9 @@ const (
 	replies flow = "reply"
 	pulled  flow = "pull"
 	watched flow = "watch"
+	waits   flow = "waits"
+	failed  flow = "failed"
+	counted flow = "count"
 	// The test itself records these.
 	published flow = "published" // the sent messages that have arrived
 	responses flow = "response"  // the client's replies

@@ -22,6 +22,10 @@
 //	pull      reads and acks the consumer NAME of the stream JOBS    pull N
 //	watch     watches all keys of the bucket STATE                   watch N
 //	flood     publishes 5 MB a second to "flood"
+//	count     counts its sent messages, every 500 ms (not nats.go)   count N
+//	late      pulls after a message to "start" (only nats.js)        waits 1 when it has the consumer, pull N
+//	fetch     pulls one batch (only nats.js)                         pull N, failed 1 after an error
+//	ordered   reads JOBS with an ordered consumer (only nats.js)     pull N
 package proxy_test
 
 import (

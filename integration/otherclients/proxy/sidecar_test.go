@@ -36,10 +36,10 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 
 // event is a line of "vigil proxy --json".
 type event struct {
-	Event, Server, Cause, Text string
-	Time                       time.Time
-	DeafFrom                   time.Time `json:"deaf_from"`
-	DeafTo                     time.Time `json:"deaf_to"`
+	Event, Client, Server, Cause, Text string
+	Time                               time.Time
+	DeafFrom                           time.Time `json:"deaf_from"`
+	DeafTo                             time.Time `json:"deaf_to"`
 }
 
 // sidecar is a running "vigil proxy".
@@ -54,11 +54,11 @@ type sidecar struct {
 	events []event
 }
 
-func startSidecar(t testing.TB, servers string) *sidecar {
+func startSidecar(t testing.TB, servers string, flags ...string) *sidecar {
 	t.Helper()
 	s := new(sidecar)
 	s.Process = start(t, fault.Command{
-		Path: commands.Path(t, "vigil"), Args: []string{"proxy", "--server", servers, "--listen", "0", "--json"},
+		Path: commands.Path(t, "vigil"), Args: append([]string{"proxy", "--server", servers, "--listen", "0", "--json"}, flags...),
 		Stderr: &lineWriter{handle: s.addLine},
 	})
 	var listening event
@@ -79,6 +79,13 @@ func (s *sidecar) logText() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return strings.Join(s.log, "\n")
+}
+
+// stalls returns the events "stalled".
+func (s *sidecar) stalls() []event {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(s.events), func(e event) bool { return e.Event != "stalled" })
 }
 
 // deafWindows returns the events "resumed" that have a deaf window.

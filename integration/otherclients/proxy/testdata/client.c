@@ -60,6 +60,19 @@ static void request_one(const char *n) {
 	natsMsg_Destroy(reply);
 }
 
+static void count_once(const char *unused) {
+	natsStatistics *stats;
+	uint64_t messages;
+	char text[24];
+	must(natsStatistics_Create(&stats));
+	must(natsConnection_GetStats(nc, stats));
+	must(natsStatistics_GetCounts(stats, NULL, NULL, &messages, NULL, NULL));
+	natsStatistics_Destroy(stats);
+	snprintf(text, sizeof text, "%llu", (unsigned long long)messages);
+	report("count", text);
+}
+
+static void *count(void *unused) { return every(500, count_once); }
 static void *publish(void *unused) { return every(20, publish_one); }
 static void *flood(void *unused) { return every(5, flood_one); }
 static void *request(void *unused) { return every(20, request_one); }
@@ -129,13 +142,15 @@ int main(int argc, char **argv) {
 	static const struct {
 		const char *name;
 		void *(*run)(void *);
-	} tasks[] = {{"publish", publish}, {"flood", flood}, {"request", request}, {"respond", respond}, {"pull", pull}, {"watch", watch}};
+	} tasks[] = {{"publish", publish}, {"flood", flood}, {"request", request}, {"respond", respond}, {"pull", pull}, {"watch", watch},
+		{"count", count}};
 	natsOptions *options;
 	natsSubscription *sub;
 	pthread_t thread;
 	name = argv[2];
 	must(natsOptions_Create(&options));
 	must(natsOptions_SetURL(options, argv[1]));
+	must(natsOptions_SetName(options, name));
 	must(natsOptions_SetReconnectedCB(options, on_reconnect, NULL));
 	must(natsConnection_Connect(&nc, options));
 	must(natsConnection_JetStream(&js, nc, NULL));

@@ -7,7 +7,7 @@ import { connect } from "@nats-io/transport-node";
 const [address, name, ...chosen] = process.argv.slice(2);
 // nats.js ignores a login in a server's URL.
 const url = new URL(address);
-const nc = await connect({ servers: url.host, user: url.username, pass: url.password });
+const nc = await connect({ name, servers: url.host, user: url.username, pass: url.password });
 
 const report = (kind, value) => console.error(`${kind} ${value} ${Date.now()}`);
 
@@ -17,6 +17,13 @@ async function every(millis, f) {
     await f(String(n));
     const wait = began + n * millis - Date.now();
     if (wait > 0) await sleep(wait);
+  }
+}
+
+async function work(jobs) {
+  for await (const m of jobs) {
+    report("pull", m.string());
+    m.ack();
   }
 }
 
@@ -38,11 +45,25 @@ const tasks = {
   },
   async pull() {
     const consumer = await jetstream(nc).consumers.get("JOBS", name);
-    for await (const m of await consumer.consume()) {
-      report("pull", m.string());
-      m.ack();
-    }
+    await work(await consumer.consume());
   },
+  async late() {
+    const consumer = await jetstream(nc).consumers.get("JOBS", name);
+    const start = new Promise((callback) => nc.subscribe("start", { callback }));
+    await nc.flush();
+    report("waits", 1);
+    await start;
+    await work(await consumer.consume());
+  },
+  async fetch() {
+    const consumer = await jetstream(nc).consumers.get("JOBS", name);
+    await work(await consumer.fetch()).catch(() => report("failed", 1));
+  },
+  async ordered() {
+    const consumer = await jetstream(nc).consumers.get("JOBS");
+    for await (const m of await consumer.consume()) report("pull", m.string());
+  },
+  count: () => every(500, () => report("count", nc.stats().outMsgs)),
   async watch() {
     const bucket = await new Kvm(nc).open("STATE");
     for await (const entry of await bucket.watch()) report("watch", entry.string());
