@@ -1,12 +1,12 @@
 // Package readers finds the JetStream readers of another library that receive nothing, although their connection works.
-// The guard and the proxy use it.
+// Such a reader is "deaf". The guard and the proxy use it.
 //
 // A [Tracker] gets the program's requests to JetStream, and the server's answers. It has no I/O: it takes the time, and
 // returns actions. A [Driver] gives it a lock and a timer.
 //
-// A report needs the server's own word, for 15 s:
+// A report needs the server's answers to show the fault for 15 s:
 //
-//	the server's word                              means                                              file
+//	the server's answer                            means                                              file
 //	"no responders" for each pull request          the consumer is gone, or has no leader             pull.go
 //	"exceeded …" for each pull request             the request is above the consumer's limits         pull.go
 //	"consumer deleted", and no request since       nats.go's Consume has ended without an error       pull.go
@@ -19,6 +19,6 @@
 // if the heartbeats that it has asked for stay away for a minute. nats.js needs that rule: after a refusal, it only asks for the
 // consumer, and sends no second pull request.
 //
-// A healthy reader causes no request. After a replacement, the guard may ask for the stream, or delete a name that nats.go has
+// The guard sends a request only after a replacement: it may ask for the stream, or delete a name that nats.go has
 // given up. The proxy sends nothing.
 package readers

@@ -12,8 +12,8 @@ import (
 type Host interface {
 	// Listen begins or ends to pass the messages with this subject to HandleAnswer. The Driver holds its lock.
 	Listen(subject string, isOn bool)
-	// Facts returns the present facts for the subjects of Tracker.InDoubt. With hasEnded, the Driver forgets all readers.
-	Facts(inDoubt []string) (_ Facts, hasEnded bool)
+	// Facts returns the present facts for the subjects of Tracker.SubjectsToCheck. With isClosed, the Driver forgets all readers.
+	Facts(subjects []string) (_ Facts, isClosed bool)
 	// Request sends an empty request, and waits for the answer. The program must not notice a denial.
 	Request(subject string) (answer []byte, err error)
 	// Report is called when a reader of this stream has become deaf.
@@ -34,12 +34,12 @@ type Driver struct {
 	isStopped bool
 }
 
-// NewDriver returns a Driver without readers. isRelay is as in Tracker.
-func NewDriver(host Host, isRelay bool) *Driver {
-	return &Driver{host: host, tracker: Tracker{IsRelay: isRelay}}
+// NewDriver returns a Driver without readers. isProxy is as in Tracker.
+func NewDriver(host Host, isProxy bool) *Driver {
+	return &Driver{host: host, tracker: Tracker{IsProxy: isProxy}}
 }
 
-// Err is that of the Tracker. It waits for no lock.
+// Err returns Tracker.Err. It waits for no lock.
 func (d *Driver) Err() error {
 	if err := d.err.Load(); err != nil {
 		return *err
@@ -47,7 +47,7 @@ func (d *Driver) Err() error {
 	return nil
 }
 
-// HandleRequest is that of the Tracker.
+// HandleRequest calls Tracker.HandleRequest.
 func (d *Driver) HandleRequest(op *wire.Op) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,21 +56,21 @@ func (d *Driver) HandleRequest(op *wire.Op) {
 	}
 }
 
-// HandleAnswer is that of the Tracker.
+// HandleAnswer calls Tracker.HandleAnswer.
 func (d *Driver) HandleAnswer(inbox string, a Answer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.applyLocked(d.tracker.HandleAnswer(inbox, a, time.Now()))
 }
 
-// HandleDeliveries is that of the Tracker.
+// HandleDeliveries calls Tracker.HandleDeliveries.
 func (d *Driver) HandleDeliveries(inbox string, n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.tracker.HandleDeliveries(inbox, n, time.Now())
 }
 
-// Adopt is that of the Tracker.
+// Adopt calls Tracker.Adopt.
 func (d *Driver) Adopt(w *Waiting) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,10 +116,10 @@ func (d *Driver) applyLocked(actions []Action) (others []Action) {
 func (d *Driver) tick() {
 	d.mu.Lock()
 	now := time.Now()
-	inDoubt := d.tracker.InDoubt(now)
+	subjects := d.tracker.SubjectsToCheck(now)
 	d.mu.Unlock()
-	facts, hasEnded := d.host.Facts(inDoubt)
-	if hasEnded {
+	facts, isClosed := d.host.Facts(subjects)
+	if isClosed {
 		d.Stop()
 		return
 	}

@@ -38,7 +38,7 @@ type position struct {
 
 func (t *Tracker) addPosition(stream streamID, c *jsapi.Consumer, now time.Time) {
 	hasMessages := c.NumPending > 0 || c.Delivered.Consumer > 0
-	if t.IsRelay || hasMessages || c.Config.StartSeq <= 1 || len(t.positions) >= maxReaders {
+	if t.IsProxy || hasMessages || c.Config.StartSeq <= 1 || len(t.positions) >= maxReaders {
 		return
 	}
 	t.positions[stream.subject(deleteVerb, c.Name)] = &position{

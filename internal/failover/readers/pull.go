@@ -21,6 +21,9 @@ const (
 	maxConsumeHeartbeat = 30 * time.Second
 	// fetchHeartbeat is the one that nats.go's Fetch chooses for a request of 10 s or more.
 	fetchHeartbeat = 5 * time.Second
+	// maxRemembered limits how long a reader without requests is kept, and so the report about a Consume that has ended.
+	// No sign shows whether its program has noticed that end.
+	maxRemembered = time.Hour
 )
 
 // pullReader has the pull requests to one consumer. Several calls of Consume or Fetch for it count as one reader.
@@ -35,12 +38,18 @@ type pullReader struct {
 	requestedAt   time.Time
 	pull          jsapi.Pull
 
+	// A healthy reader's inbox changes at most once in a round. These have the latest request that was passed over.
+	nextInbox []byte
+	nextPull  jsapi.Pull
+
+	deletedAt time.Time // when the program itself has asked to delete the consumer or its stream, or zero
+
 	refusal   refusal
 	retriedAt time.Time // the first request after the latest refusal, or zero
 	hasEnded  bool      // the library will send no further request
 
-	// Only a relay has these.
-	owed    int       // the messages that the request still waits for, if it has asked for heartbeats
+	// Only the proxy has these.
+	awaited int       // the messages that the request still waits for, if it has asked for heartbeats
 	heardAt time.Time // the latest message or heartbeat, or the start of the wait
 
 	alarm alarm
@@ -56,21 +65,26 @@ func (t *Tracker) handlePull(request request, op *wire.Op, now time.Time) {
 		r = &pullReader{stream: request.streamID(), consumer: string(request.consumer), bornAt: now}
 		t.pulls[string(op.Subject)] = r
 	}
+	isSameInbox := r.inbox == string(op.Reply)
+	if r.hasEnded && isSameInbox { // Consume still handles the messages that have arrived before that status
+		return
+	}
 	r.hasEnded = false
 	r.endRefusal(now)
 	switch {
-	case r.inbox == string(op.Reply):
+	case isSameInbox:
 		r.isInboxReused = true
 	case r.refusal.cause == nil && now.Sub(r.requestedAt) < round:
-		return // a sample of a healthy reader's inboxes is enough
+		r.nextInbox, r.nextPull = append(r.nextInbox[:0], op.Reply...), parsePull(op)
+		return
 	default:
 		t.listenToPull(r, string(op.Reply))
 	}
-	r.requestedAt, r.pull = now, parsePull(op)
+	r.requestedAt, r.pull, r.nextInbox = now, parsePull(op), r.nextInbox[:0]
 	if r.refusal.cause != nil && r.retriedAt.IsZero() {
 		r.retriedAt = now
 	}
-	if t.IsRelay {
+	if t.IsProxy {
 		r.expect(now)
 	}
 }
@@ -81,7 +95,7 @@ func (t *Tracker) listenToPull(r *pullReader, inbox string) {
 		delete(t.pullAt, r.inbox)
 		t.act(StopListening, r.inbox)
 	}
-	r.inbox, r.isInboxReused = inbox, false
+	r.inbox, r.isInboxReused, r.awaited = inbox, false, 0
 	if inbox != "" {
 		t.pullAt[inbox] = r
 		t.act(Listen, inbox)
@@ -95,25 +109,50 @@ func (t *Tracker) forgetPull(key string) {
 	}
 }
 
+// deletePull is called when the program deletes the consumer. A busy Consume may send one more request, whose
+// status must not count.
+func (t *Tracker) deletePull(key string, now time.Time) {
+	r := t.pulls[key]
+	if r == nil || r.hasEnded || !r.isContinuous() {
+		t.forgetPull(key)
+		return
+	}
+	r.deletedAt, r.awaited = now, 0
+	r.accept()
+}
+
+// isContinuous reports whether the requests are like those of nats.go's Consume. Its Fetch has a new inbox for each
+// request, and another heartbeat.
+func (r *pullReader) isContinuous() bool {
+	heartbeat := r.pull.Heartbeat
+	hasConsumeHeartbeat := heartbeat != fetchHeartbeat && heartbeat >= min(r.pull.Expires/2, maxConsumeHeartbeat)
+	return heartbeat > 0 && (r.isInboxReused || hasConsumeHeartbeat)
+}
+
+// isDeleting reports whether the program's own deletion explains a refusal.
+func (r *pullReader) isDeleting(now time.Time) bool {
+	return !r.deletedAt.IsZero() && now.Sub(r.deletedAt) < reportAfter
+}
+
 // expect records what the server owes for the latest request.
 func (r *pullReader) expect(now time.Time) {
-	if r.owed == 0 {
+	if r.awaited == 0 {
 		r.heardAt = now
 	}
 	switch {
 	case r.pull.Heartbeat <= 0:
-		r.owed = 0
+		r.awaited = 0
 	case r.pull.MaxBytes > 0: // any message may fill it
-		r.owed = 1
+		r.awaited = 1
 	default:
-		r.owed = r.pull.Batch
+		r.awaited = r.pull.Batch
 	}
 }
 
 // HandleDeliveries gets the number of a stream's messages that have arrived for the subscription to an inbox.
 func (t *Tracker) HandleDeliveries(inbox string, n int, now time.Time) {
 	if r := t.pullAt[inbox]; r != nil {
-		r.owed, r.heardAt = max(r.owed-n, 0), now
+		r.awaited, r.heardAt = max(r.awaited-n, 0), now
 		r.accept()
 	}
 }
@@ -123,6 +162,8 @@ func (r *pullReader) handleStatus(a Answer, now time.Time) {
 		return a.Code == "409" && len(a.Description) >= len(text) && strings.EqualFold(a.Description[:len(text)], text)
 	}
 	switch {
+	case r.isDeleting(now):
+		r.awaited = 0
 	case a.Code == "503":
 		r.refuse(now, "consumer %s has no responders: it was deleted, has expired, or its servers are away; if it is gone, "+
 			"create it again, with a durable name or a longer inactive threshold", r.consumer)
@@ -133,8 +174,10 @@ func (r *pullReader) handleStatus(a Answer, now time.Time) {
 		r.refuse(now, "consumer %s refuses the program's requests (%.100s); ask for less, or raise that limit", r.consumer, a.Description)
 	default:
 		// After a shutdown, a reader must ask again. nats.js does not, if the consumer has ended with its server.
-		if stillWaits := a.Code == "100" || isConflict("server shutdown"); !stillWaits {
-			r.owed = 0
+		// The Messages of nats.go does so only when its program needs a message.
+		mustAskAgain := isConflict("server shutdown") && a.Receiver == AnyLibrary
+		if a.Code != "100" && !mustAskAgain {
+			r.awaited = 0
 		}
 		r.heardAt = now
 		r.accept()
@@ -144,13 +187,7 @@ func (r *pullReader) handleStatus(a Answer, now time.Time) {
 // endsSilently reports whether the deletion of the consumer ends the reader without an error for its program. Only nats.go's
 // Consume is known to do that. The consume of nats.js stays subscribed, and continues if the consumer is created again.
 func (r *pullReader) endsSilently(receiver Receiver) bool {
-	if receiver != AnyOfNATSGo {
-		return receiver == Consume
-	}
-	// A relay must tell Consume from Fetch, which returns the error. Fetch has a new inbox for each request, and another heartbeat.
-	heartbeat := r.pull.Heartbeat
-	hasConsumeHeartbeat := heartbeat != fetchHeartbeat && heartbeat >= min(r.pull.Expires/2, maxConsumeHeartbeat)
-	return heartbeat > 0 && (r.isInboxReused || hasConsumeHeartbeat)
+	return receiver == Consume || receiver == AnyGoReader && r.isContinuous()
 }
 
 func (r *pullReader) refuse(now time.Time, format string, args ...any) {
@@ -175,7 +212,7 @@ func (r *pullReader) isSilent(now time.Time) bool {
 	if mayHaveRecovered {
 		limit += limit / 2
 	}
-	return r.owed > 0 && silence > limit
+	return r.awaited > 0 && silence > limit
 }
 
 // reason returns why r is deaf, or nil.
@@ -191,24 +228,26 @@ func (r *pullReader) reason(now time.Time) error {
 	return nil
 }
 
-// isOver reports whether the program has stopped the reader. newest is the start of the latest reader of its stream.
+// isOver reports whether the program has stopped the reader. newest is the start of the latest continuous reader of its stream.
 func (r *pullReader) isOver(isUnsubscribed bool, newest, now time.Time) bool {
 	pause := now.Sub(r.requestedAt)
 	switch {
-	case r.owed > 0:
+	case r.awaited > 0:
 		return false
-	case r.hasEnded: // no sign shows whether the program has noticed that, except for another reader
-		return newest.After(r.refusal.last)
+	case r.hasEnded:
+		return newest.After(r.refusal.last) || now.Sub(r.refusal.last) > maxRemembered
 	case isUnsubscribed:
 		return r.isInboxReused || pause > maxPause
 	}
-	return r.alarm.err == nil && pause > r.pull.Expires+maxPause // its next request brings it back
+	return r.alarm.err == nil && pause > min(r.pull.Expires+maxPause, maxRemembered) // its next request brings it back
 }
 
 func (t *Tracker) judgePulls(facts Facts, now time.Time) {
 	newest := make(map[streamID]time.Time)
 	for _, r := range t.pulls {
-		newest[r.stream] = moment.Max(newest[r.stream], r.bornAt)
+		if r.isContinuous() {
+			newest[r.stream] = moment.Max(newest[r.stream], r.bornAt)
+		}
 	}
 	outageEnd, isFull := facts.outageEnd(now), len(t.pulls) >= maxReaders
 	for key, r := range t.pulls {
@@ -219,7 +258,7 @@ func (t *Tracker) judgePulls(facts Facts, now time.Time) {
 		}
 		isUnsubscribed := facts.Unsubscribed[r.inbox]
 		if isUnsubscribed {
-			r.owed = 0
+			r.awaited = 0
 		}
 		mustMakeSpace := isFull && r.hasEnded && r.alarm.err != nil
 		if mustMakeSpace || r.isOver(isUnsubscribed, newest[r.stream], now) {
@@ -227,6 +266,10 @@ func (t *Tracker) judgePulls(facts Facts, now time.Time) {
 			continue
 		}
 		t.judge(&r.alarm, r.stream, r.reason(now))
+		if len(r.nextInbox) > 0 && r.refusal.cause == nil { // it may be that of a new Consume, which then stays idle
+			t.listenToPull(r, string(r.nextInbox))
+			r.pull, r.nextInbox = r.nextPull, r.nextInbox[:0]
+		}
 	}
 }
 
@@ -242,7 +285,7 @@ func (w *Waiting) Inbox() string { return w.reader.inbox }
 // AllWaiting returns such readers. After a reconnect, nats.js sends no pull request to a consumer that is gone.
 func (t *Tracker) AllWaiting() (all []*Waiting) {
 	for key, r := range t.pulls {
-		if r.owed > 0 {
+		if r.awaited > 0 {
 			all = append(all, &Waiting{key, *r})
 		}
 	}

@@ -37,6 +37,7 @@ type replacement struct {
 	isOverdue   bool
 
 	mayDelete       bool
+	hasDeletedLast  bool // at the timeout of the previous attempt
 	awaitsOwnDelete bool // the next request that deletes the consumer is the Tracker's own
 
 	refusal refusal
@@ -67,8 +68,8 @@ func (t *Tracker) handleCreate(request request, op *wire.Op, now time.Time) {
 	}
 	stream := request.streamID()
 	key := stream.subject(deleteVerb, c.Name)
-	if isWatch(c) || t.IsRelay { // each attempt has another name, also for an ordered consumer of nats.js
-		key = fmt.Sprintf("%s %d %.*s", stream, c.StartSeq, maxSubject, strings.Join(c.AllFilters(), " "))
+	if isWatch(c) || t.IsProxy { // each attempt has another name, also for an ordered consumer of nats.js
+		key = fmt.Sprintf("%s %d %.*s", stream, c.StartSeq, maxNames, strings.Join(c.AllFilters(), " "))
 	}
 	r := t.replacements[key]
 	switch {
@@ -83,7 +84,7 @@ func (t *Tracker) handleCreate(request request, op *wire.Op, now time.Time) {
 	}
 	t.listenToReplacement(r, string(op.Reply))
 	r.consumer, r.requestedAt, r.isOverdue = string(request.consumer), now, false
-	r.mayDelete = !t.IsRelay && !isWatch(c) && randomName.MatchString(r.consumer)
+	r.mayDelete = !t.IsProxy && !isWatch(c) && randomName.MatchString(r.consumer)
 	t.tickBy(now.Add(createTimeout))
 }
 
@@ -152,7 +153,9 @@ func (t *Tracker) checkTimeout(r *replacement, now time.Time) {
 	}
 	r.isOverdue = true
 	r.refusal.add(errNoAnswer, now)
-	if r.mayDelete {
+	// Only after each second attempt: a living server may need more time, and the next attempt then finds the consumer.
+	r.hasDeletedLast = r.mayDelete && !r.hasDeletedLast
+	if r.hasDeletedLast {
 		r.awaitsOwnDelete = true
 		t.act(DeleteConsumer, r.stream.subject(deleteVerb, r.consumer))
 	}

@@ -85,7 +85,7 @@ func FuzzTracker(f *testing.F) {
 
 // A worker sends a pull request for each job.
 func TestHealthyReaderAllocatesNothing(t *testing.T) {
-	tracker := Tracker{IsRelay: true}
+	tracker := Tracker{IsProxy: true}
 	now := time.Unix(1e9, 0)
 	output := []byte(pub("$JS.ACK.S.c.1.1.1.1.0", "", "+ACK") + pub("$JS.API.CONSUMER.MSG.NEXT.S.c", "i", string(pulls["one"].JSON())))
 	allocations := testing.AllocsPerRun(100, func() {

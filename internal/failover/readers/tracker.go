@@ -21,8 +21,8 @@ const (
 	maxPause = 70 * time.Second
 	// maxReaders limits the readers of each kind, so that a client cannot fill the proxy's memory. Further ones are ignored.
 	maxReaders = 4096
-	// maxSubject does the same for their names and inboxes.
-	maxSubject = 1024
+	// maxNames and maxInbox do the same for the bytes of a reader's names, and of its inbox.
+	maxNames, maxInbox = 600, 256
 )
 
 // ActionKind is what the driver must do.
@@ -49,7 +49,7 @@ type Receiver uint8
 
 const (
 	AnyLibrary   Receiver = iota
-	AnyOfNATSGo           // some function of nats.go
+	AnyGoReader           // some function of nats.go
 	Consume               // nats.go's Consume, which ends without an error if its consumer is deleted
 	ReturnsError          // Fetch or Next, which pass a status on to the program
 )
@@ -64,15 +64,15 @@ type Answer struct {
 // Facts describes the connection at a Tick.
 type Facts struct {
 	WorksSince   time.Time       // zero in an outage
-	Unsubscribed map[string]bool // those subjects of InDoubt for which the program has no subscription
+	Unsubscribed map[string]bool // those subjects of SubjectsToCheck for which the program has no subscription
 }
 
 // Tracker follows the readers of one connection. The zero value is that of the guard.
 //
 // Each method returns its actions in a slice that is valid until the next call.
 type Tracker struct {
-	// IsRelay is set for the proxy. It calls HandleDeliveries, and gets no action that sends a request.
-	IsRelay bool
+	// IsProxy is set for the proxy. It calls HandleDeliveries, and gets no action that sends a request.
+	IsProxy bool
 
 	pulls        map[string]*pullReader // by the subject of their requests
 	replacements map[string]*replacement
@@ -92,7 +92,7 @@ type Tracker struct {
 func (t *Tracker) HandleRequest(op *wire.Op, now time.Time) []Action {
 	t.actions = t.actions[:0]
 	r, ok := parseRequest(op.Subject)
-	if !ok || op.Reply == nil || len(op.Subject) > maxSubject || len(op.Reply) > maxSubject {
+	if !ok || op.Reply == nil || len(r.api)+len(r.stream)+len(r.consumer) > maxNames || len(op.Reply) > maxInbox {
 		return nil
 	}
 	switch r.verb {
@@ -101,29 +101,29 @@ func (t *Tracker) HandleRequest(op *wire.Op, now time.Time) []Action {
 	case createVerb:
 		t.handleCreate(r, op, now)
 	case deleteVerb:
-		t.handleDelete(r.streamID(), string(r.consumer))
+		t.handleDelete(r.streamID(), string(r.consumer), now)
 	case deleteStreamVerb:
-		t.forgetStream(r.streamID())
+		t.forgetStream(r.streamID(), now)
 	}
 	return t.actions
 }
 
 // handleDelete forgets a consumer that the program ends on purpose.
-func (t *Tracker) handleDelete(stream streamID, consumer string) {
+func (t *Tracker) handleDelete(stream streamID, consumer string, now time.Time) {
 	subject := stream.subject(deleteVerb, consumer)
 	if r := t.replacements[subject]; r != nil && r.awaitsOwnDelete {
 		r.awaitsOwnDelete = false
 		return
 	}
 	t.forgetReplacement(subject)
-	t.forgetPull(stream.subject(pullVerb, consumer))
+	t.deletePull(stream.subject(pullVerb, consumer), now)
 	delete(t.positions, subject)
 }
 
-func (t *Tracker) forgetStream(stream streamID) {
+func (t *Tracker) forgetStream(stream streamID, now time.Time) {
 	for key, r := range t.pulls {
 		if r.stream == stream {
-			t.forgetPull(key)
+			t.deletePull(key, now)
 		}
 	}
 	for key, r := range t.replacements {
@@ -146,9 +146,9 @@ func (t *Tracker) HandleAnswer(inbox string, a Answer, now time.Time) []Action {
 	return t.actions
 }
 
-// InDoubt returns the subjects for which the next Tick must know whether the program still subscribes to them.
+// SubjectsToCheck returns the subjects for which the next Tick must know whether the program still subscribes to them.
 // Healthy readers need none.
-func (t *Tracker) InDoubt(now time.Time) (subjects []string) {
+func (t *Tracker) SubjectsToCheck(now time.Time) (subjects []string) {
 	for _, r := range t.pulls {
 		if r.refusal.cause != nil || r.isSilent(now) {
 			subjects = append(subjects, r.inbox)
@@ -176,7 +176,7 @@ func (t *Tracker) Tick(facts Facts, now time.Time) []Action {
 	t.judgeReplacements(facts, now)
 	t.judgePositions(facts, now)
 	if len(t.pulls)+len(t.replacements)+len(t.positions) == 0 {
-		*t = Tracker{IsRelay: t.IsRelay, actions: t.actions} // frees the maps
+		*t = Tracker{IsProxy: t.IsProxy, actions: t.actions} // frees the maps
 	}
 	return t.actions
 }
@@ -193,7 +193,7 @@ func (t *Tracker) Stop() []Action {
 	for key := range t.replacements {
 		t.forgetReplacement(key)
 	}
-	*t = Tracker{IsRelay: t.IsRelay, actions: t.actions}
+	*t = Tracker{IsProxy: t.IsProxy, actions: t.actions}
 	return t.actions
 }
 

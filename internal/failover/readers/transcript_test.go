@@ -82,7 +82,7 @@ var pulls = map[string]jsapi.Pull{
 	"patience":    {Batch: 100, Expires: 5 * time.Minute, Heartbeat: 30 * time.Second},
 }
 
-var receivers = map[string]Receiver{"library": AnyLibrary, "nats.go": AnyOfNATSGo, "Consume": Consume, "Fetch": ReturnsError}
+var receivers = map[string]Receiver{"library": AnyLibrary, "nats.go": AnyGoReader, "Consume": Consume, "Fetch": ReturnsError}
 
 // orderedName stands for a name that nats.go has chosen.
 var orderedName = strings.NewReplacer("RANDOM", strings.Repeat("x", 22))
@@ -92,7 +92,7 @@ func (s *scene) do(w []string) {
 	duration := func(i int) time.Duration { return testenv.MustGet[time.Duration](s.t)(time.ParseDuration(w[i])) }
 	switch w[0] {
 	case "proxy":
-		s.tracker.IsRelay = true
+		s.tracker.IsProxy = true
 	case "wait": // DURATION
 		s.wait(duration(1))
 	case "repeat": // N: LINE; LINE. "#" becomes the round's number.
@@ -178,7 +178,7 @@ func (s *scene) wait(d time.Duration) {
 	for next := s.tracker.NextTick(); !next.IsZero() && !next.After(end); next = s.tracker.NextTick() {
 		s.now = next
 		facts := Facts{WorksSince: s.worksSince, Unsubscribed: make(map[string]bool)}
-		for _, subject := range s.tracker.InDoubt(s.now) {
+		for _, subject := range s.tracker.SubjectsToCheck(s.now) {
 			facts.Unsubscribed[subject] = !s.subscribed[subject]
 		}
 		s.apply(s.tracker.Tick(facts, s.now))
