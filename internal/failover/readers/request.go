@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"vigil/internal/failover/takeback"
 	"vigil/internal/protocol/jsapi"
 	"vigil/internal/protocol/wire"
 )
@@ -62,36 +61,6 @@ func MayConcern(subject []byte) bool {
 		subject = subject[1:]
 	}
 	return len(subject) > len("JS.ACK.") && string(subject[:3]) == "JS." && string(subject[3:7]) != "ACK."
-}
-
-const (
-	// For operations below searchBelow bytes, one search through the whole buffer is faster than a look at each of them.
-	searchBelow = 128
-	// maxSearched excludes a buffer that ends with a large message.
-	maxSearched = 64 << 10
-)
-
-// FindRequests calls f for each message in a client's output for which MayConcern is true. f gets the whole operation.
-func FindRequests(operations []byte, f func(operation []byte)) {
-	first, _ := takeback.Operation(operations)
-	if first < searchBelow && len(operations) <= maxSearched && !bytes.Contains(operations, []byte("JS.")) {
-		return
-	}
-	for len(operations) > 0 {
-		length, isMessage := takeback.Operation(operations)
-		if isMessage && MayConcern(subjectOf(operations)) {
-			f(operations[:length])
-		}
-		operations = operations[length:]
-	}
-}
-
-// subjectOf returns a PUB or HPUB from its subject on.
-func subjectOf(message []byte) []byte {
-	if message[0] == 'H' {
-		return message[len("HPUB "):]
-	}
-	return message[len("PUB "):]
 }
 
 // parsePull reads the body of a pull request. A worker sends one for each job, so a JSON decoder would be too slow.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,33 +15,6 @@ import (
 
 func pub(subject, reply, data string) string {
 	return fmt.Sprintf("PUB %s %s %d\r\n%s\r\n", subject, reply, len(data), data)
-}
-
-// A payload that looks like a request is none.
-func TestFindRequests(t *testing.T) {
-	pull := pub("$JS.API.CONSUMER.MSG.NEXT.S.c", "i", "{}")
-	requests := []string{pull, pub("JS.shop.API.STREAM.DELETE.S", "i", ""), "HPUB $JS.hub.API.CONSUMER.DELETE.S.c i 12 12\r\nNATS/1.0\r\n\r\n\r\n"}
-	others := []string{
-		"PING\r\n", "SUB $JS.API.> 1\r\n", pub("a", "b", ""), pub("$JS.ACK.S.c.1", "i", "+ACK"), pub("log", "i", "\r\n"+pull),
-		pub("large", "i", strings.Repeat("JS.", 30_000)),
-	}
-	for seed := range uint64(300) {
-		random := rand.New(rand.NewPCG(seed, 0))
-		var output string
-		var want, got []string
-		for range random.IntN(8) {
-			operation := others[random.IntN(len(others))]
-			if random.IntN(4) == 0 {
-				operation = requests[random.IntN(len(requests))]
-				want = append(want, operation)
-			}
-			output += operation
-		}
-		FindRequests([]byte(output), func(operation []byte) { got = append(got, string(operation)) })
-		if !slices.Equal(got, want) {
-			t.Fatalf("seed %d: got %q, want %q", seed, got, want)
-		}
-	}
 }
 
 func TestParsePullAgreesWithJSON(t *testing.T) {
@@ -68,12 +40,10 @@ func FuzzTracker(f *testing.F) {
 	f.Fuzz(func(t *testing.T, output, answer []byte) {
 		var tracker Tracker
 		now := time.Unix(1e9, 0)
-		FindRequests(output, func(operation []byte) {
-			var op wire.Op
-			if n, _ := new(wire.Parser).Next(operation, &op); n > 0 && op.Kind != wire.None {
-				tracker.HandleRequest(&op, now)
-			}
-		})
+		var op wire.Op
+		if n, _ := new(wire.Parser).Next(output, &op); n > 0 && op.Kind == wire.Pub && MayConcern(op.Subject) {
+			tracker.HandleRequest(&op, now)
+		}
 		tracker.HandleAnswer("i", Answer{Body: answer}, now)
 		tracker.Tick(Facts{WorksSince: now}, now.Add(time.Minute))
 		tracker.Stop()
@@ -87,14 +57,12 @@ func FuzzTracker(f *testing.F) {
 func TestHealthyReaderAllocatesNothing(t *testing.T) {
 	tracker := Tracker{IsProxy: true}
 	now := time.Unix(1e9, 0)
-	output := []byte(pub("$JS.ACK.S.c.1.1.1.1.0", "", "+ACK") + pub("$JS.API.CONSUMER.MSG.NEXT.S.c", "i", string(pulls["one"].JSON())))
+	output := []byte(pub("$JS.API.CONSUMER.MSG.NEXT.S.c", "i", string(pulls["one"].JSON())))
 	allocations := testing.AllocsPerRun(100, func() {
-		FindRequests(output, func(operation []byte) {
-			var op wire.Op
-			var parser wire.Parser
-			_, _ = parser.Next(operation, &op)
-			tracker.HandleRequest(&op, now)
-		})
+		var op wire.Op
+		var parser wire.Parser
+		_, _ = parser.Next(output, &op)
+		tracker.HandleRequest(&op, now)
 		tracker.HandleDeliveries("i", 1, now)
 	})
 	if allocations > 0 || len(tracker.pulls) != 1 {
