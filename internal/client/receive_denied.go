@@ -43,7 +43,7 @@ func (d *deniedSubs) has(s *subscription) bool {
 // group. mu is held.
 func (rx *receiver) recordDenied(c *conn, e *connection.PermissionError) {
 	if _, rest, hasSID := strings.Cut(e.Err.Text, " (sid "); hasSID {
-		sid, _ := quoted(rest)
+		sid, _ := wire.CutQuoted(rest)
 		if s := rx.subs.bySID[sid]; s != nil {
 			rx.repeatLater(c, s)
 		}
