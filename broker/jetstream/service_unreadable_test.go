@@ -28,6 +28,7 @@ type unreadableRig struct {
 	dir     string
 	streams *streamService
 	nc      *nats.Conn
+	monitor string // the address
 	stop    func()
 }
 
@@ -51,8 +52,9 @@ func (r *unreadableRig) start() {
 	testenv.Must(r.t, err)
 	r.streams = New(Config{Dir: r.dir, Logger: slog.New(slog.NewTextHandler(log, nil))}).(*streamService)
 	r.streams.journalSize = 20_000
-	b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{r.streams}})
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{r.streams}})
 	testenv.Must(r.t, err)
+	r.monitor = b.MonitorAddr().String()
 	r.nc = streamtest.Connect(r.t, b.URL())
 	r.stop = sync.OnceFunc(func() {
 		r.nc.Close()
@@ -73,6 +75,14 @@ func (r *unreadableRig) want(request, text string) {
 	}
 	if !strings.Contains(got, text) || strings.Contains(got, storeDirName) {
 		r.t.Errorf("%.80s: %s, want %s", request, got, text)
+	}
+}
+
+// wantStoppedMetric checks the metric of the alert VigilStreamStopped.
+func (r *unreadableRig) wantStoppedMetric(value int) {
+	r.t.Helper()
+	if want := fmt.Sprintf("\nvigil_broker_stream_stopped %d\n", value); !strings.Contains(askMonitor(r.t, r.monitor, "/metrics"), want) {
+		r.t.Errorf("/metrics lacks %q", want)
 	}
 }
 
@@ -98,6 +108,7 @@ func (r *unreadableRig) checkOthersWork(logged string) {
 	if health := r.streams.Health(); health.Problem == "" || health.Down {
 		r.t.Errorf("health: %+v", health)
 	}
+	r.wantStoppedMetric(1)
 	r.stop()
 	log, err := os.ReadFile(filepath.Join(r.dir, "log"))
 	testenv.Must(r.t, err)
@@ -110,6 +121,7 @@ func (r *unreadableRig) checkOthersWork(logged string) {
 func (r *unreadableRig) checkNotServed(logged string) {
 	r.t.Helper()
 	health := r.streams.Health()
+	r.wantStoppedMetric(1)
 	r.stop()
 	log, err := os.ReadFile(filepath.Join(r.dir, "log"))
 	testenv.Must(r.t, err)
@@ -136,6 +148,7 @@ func (r *unreadableRig) checkAreBack(n int) {
 	if health := r.streams.Health(); health.Problem != "" {
 		r.t.Errorf("health after the restart: %+v", health)
 	}
+	r.wantStoppedMetric(0)
 }
 
 // Whichever operation finds that a file cannot be read, it fails, and only its stream stops.
@@ -223,6 +236,7 @@ func TestHealthWithDamagedStates(t *testing.T) {
 		if health := r.streams.Health(); health.Problem != "" {
 			t.Errorf("health without the directory: %+v", health)
 		}
+		r.wantStoppedMetric(0)
 	}
 }
 

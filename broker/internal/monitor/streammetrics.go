@@ -32,6 +32,13 @@ func (m *Monitor) streamTotals(out *bytes.Buffer, table *metricTable) *service.S
 	if r.DiskFree >= 0 && disabled == 0 {
 		writeOwn(out, "vigil_broker_disk_free_bytes", "gauge", "Free disk space that streams may use, in bytes. It is 0 at max_file_store.", uint64(r.DiskFree))
 	}
+	if disabled == 0 {
+		var stopped uint64
+		if r.HasStoppedStream {
+			stopped = 1
+		}
+		writeOwn(out, "vigil_broker_stream_stopped", "gauge", "1 while a stored stream is not served, for example because its files are damaged; else 0.", stopped)
+	}
 	return r
 }
 
