@@ -154,7 +154,7 @@ func TestAlerts(t *testing.T) {
 			}
 		}
 	}
-	if alerts != 9 {
+	if alerts != 10 {
 		t.Errorf("%d alerts", alerts)
 	}
 	for _, name := range regexp.MustCompile(`\bvigil_broker_[a-z_]+`).FindAll(metrics, -1) {

@@ -41,6 +41,9 @@ type recording struct {
 	handler http.Handler // nil while the program is down
 	skipped float64      // the seconds that were added to the program's life
 	scrapes []scrape
+
+	hasDeadSibling bool          // the job has a second instance, which never answers
+	enduredAt      time.Duration // when a fault had kept messages away for enduring, or 0
 }
 
 func (r *recording) scrape() scrape {
@@ -89,7 +92,25 @@ func (r *recording) keep(d time.Duration, metrics ...string) {
 	r.skipped += d.Seconds()
 }
 
-// check runs the rules. fired has all alerts that must fire at some time, and lasting those that still fire in the end.
+// endure is keep for a fault that keeps messages away.
+func (r *recording) endure(metrics ...string) {
+	r.t.Helper()
+	r.endureSteps(func() { r.keep(enduring, metrics...) })
+}
+
+// endureSteps is endure for a fault whose metrics change. Each step must record some time.
+func (r *recording) endureSteps(step func()) {
+	for start := r.end(); r.end()-start < enduring; {
+		step()
+	}
+	r.enduredAt = r.end()
+}
+
+// end returns the time of the last scrape.
+func (r *recording) end() time.Duration { return time.Duration(len(r.scrapes)-1) * scrapeInterval }
+
+// check runs the rules. fired has all alerts that must fire at some time. lasting has those that fire at the end of endure.
+// If the fault has no end, they also fire at the end of the recording. No other alert may then be firing or pending.
 func (r *recording) check(fired, lasting string) {
 	r.t.Helper()
 	var b strings.Builder
@@ -103,14 +124,24 @@ func (r *recording) check(fired, lasting string) {
 		name, labels, _ := strings.Cut(strings.TrimSuffix(series, "}"), "{")
 		fmt.Fprintf(&b, "  - {series: '%s{job=%q,instance=\"app\",%s}', values: '%s'}\n", name, r.job, labels, r.values(series))
 	}
+	if r.hasDeadSibling {
+		fmt.Fprintf(&b, "  - {series: 'up{job=%q,instance=\"new\"}', values: 0x%d}\n", r.job, len(r.scrapes))
+	}
 	b.WriteString("  promql_expr_test:\n")
-	end := (time.Duration(len(r.scrapes)-1) * scrapeInterval).Seconds()
-	for query, alerts := range map[string]string{`last_over_time(ALERTS{alertstate="firing"}[1d])`: fired, "ALERTS": lasting} {
-		fmt.Fprintf(&b, "  - expr: 'group by (alertname) (%s)'\n    eval_time: %vs\n    exp_samples:\n", query, end)
+	expect := func(query string, at time.Duration, alerts string) {
+		fmt.Fprintf(&b, "  - expr: 'group by (alertname) (%s)'\n    eval_time: %vs\n    exp_samples:\n", query, at.Seconds())
 		for alert := range strings.FieldsSeq(alerts) {
 			fmt.Fprintf(&b, "    - {labels: '{alertname=%q}', value: 1}\n", alert)
 		}
 	}
+	expect(`last_over_time(ALERTS{alertstate="firing"}[1d])`, r.end(), fired)
+	if r.enduredAt > 0 {
+		expect(`ALERTS{alertstate="firing"}`, r.enduredAt, lasting)
+	}
+	if isRepaired := r.enduredAt > 0 && r.enduredAt < r.end(); isRepaired {
+		lasting = ""
+	}
+	expect("ALERTS", r.end(), lasting)
 	file := filepath.Join(r.t.TempDir(), "test.yml")
 	testenv.Must(r.t, os.WriteFile(file, []byte(b.String()), 0o600))
 	promtool(r.t, "test", "rules", file)
