@@ -57,11 +57,21 @@ func saveBatches(ctx context.Context, sub *subscriber.Subscriber, saveInOneTrans
 }
 
 func fillCache(ctx context.Context, sub *subscriber.Subscriber, handle func(*subscriber.Msg)) error {
-	prices, err := sub.SubscribeFunc("prices.>", handle, subscriber.Replay(subscriber.FromBeginning()))
+	start := time.Now()
+	var hasNew atomic.Bool
+	prices, err := sub.SubscribeFunc("prices.>", func(m *subscriber.Msg) {
+		handle(m)
+		if m.StoredAt().After(start) {
+			hasNew.Store(true)
+		}
+	}, subscriber.Replay(subscriber.FromBeginning()))
 	if err != nil {
 		return err
 	}
-	for n, isKnown := prices.Backlog(); n > 0 || !isKnown; n, isKnown = prices.Backlog() {
+	for !hasNew.Load() {
+		if n, isKnown := prices.Backlog(); n == 0 && isKnown {
+			break
+		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
