@@ -16,8 +16,11 @@ const nc = await connect({
   name: "node-example", // shown in the proxy's log
   waitOnFirstConnect: true, // the proxy or the servers may start later
   maxReconnectAttempts: -1, // the default is 10
+  ignoreAuthErrorAbort: true, // otherwise an expired JWT ends the reconnects
   reconnectTimeWait: 250,
-  // A login belongs here. A tls option does not: TLS ends at the proxy.
+  // A login belongs here. This one reads a renewed file again:
+  //   authenticator: credsAuthenticator(() => readFileSync("app.creds")),
+  // Set no tls option: TLS ends at the proxy.
 });
 console.log(`connected to ${nc.info.server_name}`);
 
@@ -40,7 +43,7 @@ async function stop() {
 }
 onSignal = stop;
 
-// Some errors, such as a refused login, end the reconnects.
+// Exit if an error closes the connection for good.
 nc.closed().then((err) => err && fail(`closed: ${err.message}`));
 
 for await (const status of nc.status()) {
