@@ -11,6 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/base/moment"
+	"vigil/internal/failover/eventfilter"
 )
 
 // maxQueuedEvents limits the events in one queue. It is enough for several minutes of failing attempts to connect.
@@ -185,7 +186,7 @@ func (h *Hub) Complete(r connection.Report, now time.Time) connection.Report {
 		deaf = max(deaf, n.lastSum)
 	}
 	n.lastSum = deaf
-	r.At, r.Deaf, r.Suspicions, r.AttemptErr, r.GaveUp = now, n.deaf, n.suspicions, n.attemptErr, n.gaveUp
+	r.At, r.Deaf, r.Suspicions, r.AttemptErr, r.GaveUp = now, n.deaf, n.suspicions, n.reason.Err(now), n.gaveUp
 	n.began = moment.First(n.began, now)
 	r.Began, r.Gaps = n.began, n.gaps
 	r.LostServers = maps.Clone(n.lostServers)
@@ -205,21 +206,19 @@ type eventStats struct {
 	deaf             time.Duration // the latest Report.Deaf
 	lastSum          time.Duration // of the deaf windows and the present outage, at that report
 	isResuming       bool          // from AwaitResumed until the next EventResumed
-	attemptErr       error         // error of the last attempt to connect
+	reason           eventfilter.Reason
 	gaveUp           error
 }
 
 // add counts an event.
 func (n *eventStats) add(e connection.Event) {
 	n.began = moment.First(n.began, e.At)
+	n.reason.Add(e)
 	switch e.Kind {
-	case connection.EventRetrying:
-		n.attemptErr = e.Err
 	case connection.EventConnected:
-		n.attemptErr = nil
 		n.stats.Connections++
 	case connection.EventResumed:
-		n.attemptErr, n.isResuming = nil, false
+		n.isResuming = false
 		n.stats.Connections++
 		n.stats.Reconnects++
 		n.stats.TakenBack = n.stats.TakenBack.Plus(e.TakenBack)
