@@ -144,6 +144,7 @@ func TestFirstTileShowsAlertsAndFailedScrapes(t *testing.T) {
       - {series: 'vigil_client_connected{job="j",instance="missing",client="proxy"}', values: 1x20}
       - {series: 'vigil_proxy_clients{job="j",instance="missing"}', values: 1x4 0x15}
       - {series: 'up{job="j",instance="new"}', values: _x4 0x15}
+      - {series: 'vigil_client_connected{job="j",instance="healthy",name="healthy"}', values: 1x20}
       - {series: 'up{job="db",instance="db"}', values: 0x20}
       - {series: 'vigil_client_protected{job="j",instance="replay",client="subscriber"}', values: 1x4 0x15}
     promql_expr_test:
@@ -152,6 +153,7 @@ func TestFirstTileShowsAlertsAndFailedScrapes(t *testing.T) {
       - {expr: &failed %q, eval_time: 3m, exp_samples: []}
       - {expr: *warnings, eval_time: 15m, exp_samples: [{labels: '{alertname="Unprotected"}', value: 1}]}
       - {expr: *failed, eval_time: 5m, exp_samples: [{labels: '{}', value: 2}]}
+      - {expr: %q, eval_time: 15m, exp_samples: []}
       - expr: *critical
         eval_time: 15m
         exp_samples:
@@ -162,8 +164,10 @@ func TestFirstTileShowsAlertsAndFailedScrapes(t *testing.T) {
           - {labels: '{alertname="ReplayFailed"}', value: 1}
 `
 	queries := map[string]string{} // by legend
+	var ofHealthy []string         // the queries if only a healthy program is selected
 	for _, target := range readTiles(t)[0].Targets {
 		queries[target.LegendFormat] = variables.Replace(target.Expr)
+		ofHealthy = append(ofHealthy, variables.Replace(strings.ReplaceAll(target.Expr, "$name", "healthy"))+" > 0")
 	}
-	testQueries(t, fmt.Sprintf(test, queries["{{alertname}}"], queries["warning: {{alertname}}"], queries["failed scrapes"]))
+	testQueries(t, fmt.Sprintf(test, queries["{{alertname}}"], queries["warning: {{alertname}}"], queries["failed scrapes"], strings.Join(ofHealthy, " or ")))
 }
