@@ -14,7 +14,7 @@ const (
 	unreadChannel   = "With the guard, a program stops reading a channel or a synchronous subscription."
 	unlistedProgram = "A program that shares a proxy ends, and `--expect` does not list it."
 	// A recording cannot show this, because the timers of its program do not advance.
-	alertEndsEarly = "Such a program has not reconnected for 15 minutes, or a deletion ended a `Consume` over an hour ago."
+	alertEndsEarly = "Two alerts end early: after 15 minutes for such a program that does not reconnect, and after an hour for a `Consume` that a deletion has ended."
 )
 
 // unalerted has the faults that may have no alert, in the words of the manual.
@@ -26,6 +26,8 @@ var unalerted = []string{
 	unreadChannel,
 	unlistedProgram,
 	alertEndsEarly,
+	"With the guard or the proxy, a server's limit refused a subscription over 5 minutes ago.", // the error names none
+	"A plain subscription's server has lost its routes.",
 	"A reader has one of the unreported faults.",
 	serverStaysDown,
 }

@@ -55,6 +55,20 @@ tests:
           - {labels: '{instance="grows-unevenly"}', value: 1}
       - {expr: 'group by (instance) (ALERTS{alertname="BacklogGrows",alertstate="firing"})', eval_time: 26m, exp_samples: *growing}
 
+  # A batch every 10 minutes, for a reader that is stuck, and for one that keeps up.
+  - interval: 1m
+    input_series:
+      - {series: 'vigil_client_backlog_messages{instance="stuck"}', values: 0x39 1000x9 2000x9 3000x9 4000x9 5000x9}
+      - {series: 'vigil_client_backlog_messages{instance="keeps-up"}', values: 0x39 900-100x9 900-100x9 900-100x9 900-100x9 900-100x9}
+      - {series: 'vigil_client_backlog_messages{instance="one-batch"}', values: 0x39 1000x49}
+    promql_expr_test:
+      - expr: 'group by (instance) (last_over_time(ALERTS{alertstate="firing"}[2h]))'
+        eval_time: 89m
+        exp_samples: [{labels: '{instance="stuck"}', value: 1}]
+      - expr: 'group by (instance) (ALERTS{alertstate="firing"})'
+        eval_time: 89m
+        exp_samples: [{labels: '{instance="stuck"}', value: 1}]
+
   # The backlog of a stuck reader is renewed every 20 s, so most scrapes have the value of the previous one.
   - interval: 5s
     input_series:

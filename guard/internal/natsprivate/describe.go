@@ -1,7 +1,7 @@
 package natsprivate
 
 import (
-	"iter"
+	"maps"
 	"reflect"
 	"sync"
 
@@ -10,22 +10,22 @@ import (
 	"vigil/internal/failover/denials"
 )
 
-// DescribeSubs returns the subscriptions of nc, with their IDs as numbers. ok is false if they cannot
-// be read at once.
-func DescribeSubs(nc *nats.Conn) (_ iter.Seq[denials.Sub], ok bool) {
-	subs, ok := Subscriptions(nc, NoWait)
+// DescribeSubs returns the subscriptions of nc, with their IDs as numbers. ok is false if nats.go has
+// locked their list.
+func DescribeSubs(nc *nats.Conn) (all []denials.Sub, ok bool) {
+	subs := field[map[int64]*nats.Subscription](reflect.ValueOf(nc), "subs")
 	lock, hasLock := subscriptionField[sync.Mutex]("mu")
-	sid, hasSID := subscriptionField[int64]("sid")
-	return func(yield func(denials.Sub) bool) {
-		for _, sub := range subs {
-			lock(sub).Lock() // an ordered consumer changes its subject and ID
-			described := denials.Sub{Number: *sid(sub), Subject: sub.Subject, Queue: sub.Queue}
-			lock(sub).Unlock()
-			if !yield(described) {
-				return
-			}
-		}
-	}, ok && hasLock && hasSID
+	if subs == nil || !hasLock {
+		return nil, false
+	}
+	var byID map[int64]*nats.Subscription
+	withLock(nc, "subsMu", NoWait, func() { byID, ok = maps.Clone(*subs), true })
+	for id, sub := range byID {
+		lock(sub).Lock() // an ordered consumer changes its subject
+		all = append(all, denials.Sub{Number: id, Subject: sub.Subject, Queue: sub.Queue})
+		lock(sub).Unlock()
+	}
+	return all, ok
 }
 
 // subscriptionField returns a function that finds a private field. It looks up the name only once,

@@ -33,20 +33,20 @@ func scanBuffer(buffer []byte, onRequest func(operation []byte)) scan {
 		s.messages.Messages++
 		s.messages.Bytes += int64(length)
 		s.endOfMessages = end
-		if readers.MayConcern(subjectOf(operation)) {
+		if readers.MayConcern(fromSubject(operation)) {
 			onRequest(operation)
 		}
 	}
 	return s
 }
 
-// counts reports whether the result is that of adding these operations, one by one.
-func (s *scan) counts(operations []byte) bool {
+// appliesTo reports whether the result is that of adding these operations, one by one.
+func (s *scan) appliesTo(operations []byte) bool {
 	return !s.hasPing && len(operations) > 0 && len(operations) == len(s.buffer) && &operations[0] == &s.buffer[0]
 }
 
-// subjectOf returns a PUB or HPUB from its subject on.
-func subjectOf(message []byte) []byte {
+// fromSubject returns a PUB or HPUB from its subject on.
+func fromSubject(message []byte) []byte {
 	if message[0] == 'H' {
 		return message[len("HPUB "):]
 	}
