@@ -21,7 +21,7 @@ var (
 // seedsThatHaveFailed always run.
 var seedsThatHaveFailed = []int{29, 92, 108, 425, 722, 1195, 1205, 1276, 1821, 2076, 2378, 3099, 3562, 3822, 3861, 4911}
 
-// plot is the kind of a schedule. Each seed has one of each kind.
+// plot is the kind of a schedule.
 type plot string
 
 const (
@@ -35,7 +35,7 @@ const (
 // TestAccounting runs random schedules, and compares the reader's events with what it has lost. A
 // seed fixes the steps, but not the order of goroutines within an instant: repeat it with -count.
 func TestAccounting(t *testing.T) {
-	seeds, count := slices.Clone(seedsThatHaveFailed), testenv.Pick(30, 500, 10_000)
+	seeds, count := slices.Clone(seedsThatHaveFailed), testenv.Pick(34, 600, 10_000)
 	switch {
 	case *seedCount > 0:
 		seeds, count = nil, *seedCount
@@ -49,7 +49,12 @@ func TestAccounting(t *testing.T) {
 	}
 	slices.Sort(seeds)
 	for _, seed := range slices.Compact(seeds) {
-		for _, kind := range []plot{keepsEnd, losesEnd, hasReturn} {
+		kinds := []plot{keepsEnd, losesEnd}
+		// A return takes as long as both others together. Chosen seeds and long runs have it each time.
+		if seed%7 == 0 || slices.Contains(seedsThatHaveFailed, seed) || *firstSeed+*seedCount > 0 || testenv.Long() {
+			kinds = append(kinds, hasReturn)
+		}
+		for _, kind := range kinds {
 			t.Run(fmt.Sprint(seed, ",", kind), func(t *testing.T) { runSchedule(t, seed, kind) })
 		}
 	}
