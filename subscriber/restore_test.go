@@ -133,6 +133,9 @@ type restoreRun struct {
 }
 
 func (s restoreScene) run(t *testing.T) {
+	if s.replicas > 1 || s.beginsEmpty {
+		testenv.NeedLong(t) // here the readers take a pause of 2 s for the end of the restore, so the machine must be quiet
+	}
 	if s.replicas > 1 || s.isWorkQueue || s.beginsEmpty {
 		natsserver.Need(t, "2.15", "a stream that is visible during its restore")
 	}
