@@ -215,7 +215,7 @@ func (r *pullReader) isSilent(now time.Time) bool {
 	return r.awaited > 0 && silence > limit
 }
 
-// reason returns why r is deaf, or nil.
+// reason returns an error if r is deaf.
 func (r *pullReader) reason(now time.Time) error {
 	hasStayedEnded := r.hasEnded && now.Sub(r.refusal.first) >= reportAfter
 	switch {

@@ -153,7 +153,7 @@ func (t *Tracker) checkTimeout(r *replacement, now time.Time) {
 	}
 	r.isOverdue = true
 	r.refusal.add(errNoAnswer, now)
-	// Only after each second attempt: a living server may need more time, and the next attempt then finds the consumer.
+	// Only after every other attempt: a living server may need more time, and the next attempt then finds the consumer.
 	r.hasDeletedLast = r.mayDelete && !r.hasDeletedLast
 	if r.hasDeletedLast {
 		r.awaitsOwnDelete = true

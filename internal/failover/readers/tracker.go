@@ -181,7 +181,7 @@ func (t *Tracker) Tick(facts Facts, now time.Time) []Action {
 	return t.actions
 }
 
-// Err returns why some reader was deaf at the last Tick, or nil. Of several, it always chooses the same.
+// Err returns the error of a reader that was deaf at the last Tick, or nil. Of several, it always chooses the same.
 func (t *Tracker) Err() error { return t.err }
 
 // Stop forgets all readers.

@@ -4,7 +4,7 @@ package jsapi
 
 import "time"
 
-// From 2.15 on, nats-server shows a stream while a restore still fills it, and no field says so. A single server
+// From 2.15 on, nats-server shows a stream while a restore still fills it, and no field reports it. A single server
 // adds the consumers first. A cluster lists them only at the end.
 
 const (
