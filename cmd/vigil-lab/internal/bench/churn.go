@@ -38,7 +38,7 @@ func measureChurn(ctx context.Context, t *target, timing timing) (sample, error)
 		return s, err
 	}
 	watch := startWatch(t.meter, done.Load)
-	if err := fault.Wait(ctx, timing.window); err != nil {
+	if err := watch.awaitWindow(timing, waitIn(ctx)); err != nil {
 		return s, err
 	}
 	watch.stop(&s)

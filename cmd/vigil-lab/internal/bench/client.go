@@ -36,10 +36,13 @@ func (t *target) clientWindow(ctx context.Context, c *worker.Control, timing tim
 	}
 	latest := before
 	watch := startWatch(t.meter, func() int64 { return latest.Ops }) // watch.stop calls the function again
-	if err := wait(timing.window); err != nil {
-		return s, err
-	}
-	if latest, err = c.Ask(worker.Query); err != nil {
+	err = watch.awaitWindow(timing, func(window time.Duration) (err error) {
+		if err = wait(window); err == nil {
+			latest, err = c.Ask(worker.Query)
+		}
+		return err
+	})
+	if err != nil {
 		return s, err
 	}
 	watch.stop(&s)

@@ -62,6 +62,22 @@ func startWatch(m meter, count func() int64) stopwatch {
 	return w
 }
 
+// awaitWindow waits for the window of a measurement. On a busy machine or disk, a window can pass without any
+// operation, and the rate would be 0. awaitWindow then waits for more windows, up to timing.stall.
+func (w stopwatch) awaitWindow(timing timing, wait func(time.Duration) error) error {
+	for {
+		err := wait(timing.window)
+		if err != nil || w.count() != w.counted || time.Since(w.began) >= timing.stall {
+			return err
+		}
+	}
+}
+
+// waitIn returns a function for awaitWindow that waits until ctx is done at the latest.
+func waitIn(ctx context.Context) func(time.Duration) error {
+	return func(d time.Duration) error { return fault.Wait(ctx, d) }
+}
+
 // stop sets the rate, the contender's CPU time per operation, and its peak memory in s.
 func (w stopwatch) stop(s *sample) {
 	end := startWatch(w.meter, w.count) // a second snapshot, to subtract w from
@@ -80,7 +96,7 @@ func measureFlow(ctx context.Context, f load.Flow, t *target, timing timing) (sa
 			return err
 		}
 		watch := startWatch(t.meter, delivered)
-		if err := fault.Wait(ctx, timing.window); err != nil {
+		if err := watch.awaitWindow(timing, waitIn(ctx)); err != nil {
 			return err
 		}
 		watch.stop(&s)

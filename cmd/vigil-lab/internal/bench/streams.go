@@ -230,11 +230,7 @@ func measureStoring(inFlight int) func(context.Context, *target, timing) (sample
 		err = fault.Wait(ctx, timing.warm)
 		watch := startWatch(t.meter, s.counted.Load)
 		if err == nil {
-			err = fault.Wait(ctx, timing.window)
-		}
-		// One sync of a busy disk can outlast the window, and the rate would be 0.
-		for err == nil && s.counted.Load() == watch.counted && time.Since(watch.began) < timing.stall {
-			err = fault.Wait(ctx, timing.window)
+			err = watch.awaitWindow(timing, waitIn(ctx))
 		}
 		watch.stop(&result)
 		stopped.Store(true)
