@@ -61,6 +61,7 @@ func TestDoctorFindsSubscriber(t *testing.T) {
 	sh.start("sub orders.*" + at(url))
 	awaitSubscription(t, monitor, "orders.*")
 	sh.start("doctor orders.new --timeout 2m --monitor " + monitor).wantSuccess("there is a subscriber")
+	sh.start("doctor --timeout 2m --monitor " + monitor).wantSuccess("no problem found")
 }
 
 func TestPingThroughProxy(t *testing.T) {

@@ -39,13 +39,18 @@ func testServerCutOff(s *system) {
 		p.awaitText("#members", "n1", "n2", "n3")
 		p.awaitText("#streamRows", "ORDERS")
 		p.awaitNoFault()
+		p.expect(`!members.innerText.includes("does not answer")`)
 	}
 	awaitGreen()
 
 	testenv.Must(s.t, servers[2].Site.Cut(fault.Both))
 	p.awaitText("h1", `\bn3\b`)
 	p.await(hasFault)
+	p.awaitText("#members", `n3\s+\S+ does not answer`)
 	p.picture("server-cut-off")
+	p.expectFit(smallWindow)
+	p.expectShortHeadline()
+	p.picture("server-cut-off-phone")
 
 	testenv.Must(s.t, servers[2].Site.Mend())
 	awaitGreen()

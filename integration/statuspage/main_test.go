@@ -36,6 +36,8 @@ func TestInBrowser(t *testing.T) {
 		run   func(*system)
 	}{
 		{"server of a cluster cut off", []serverKind{natsServer}, testServerCutOff},
+		{"who reads", both, testWhoReads},
+		{"leaf node with a logger", []serverKind{natsServer}, testLeafNodeWithALogger},
 		{"host cut off", both, testHostCutOff},
 		{"pause", []serverKind{vigilBroker}, testPause},
 		{"suspended browser", []serverKind{vigilBroker}, testSuspendedBrowser},
@@ -67,6 +69,10 @@ func TestInBrowser(t *testing.T) {
 		{"full disk", both, testFullDisk},
 		{"logins and certificate", both, testLoginsAndCertificate},
 		{"leaf node", []serverKind{vigilBroker}, testLeafNode},
+
+		{"stuck subscriber vanishes", []serverKind{natsServer}, testStuckSubscriberVanishes},
+		{"JWTs and TLS", both, testJWTsAndTLS},
+		{"picture for the manual", []serverKind{vigilBroker}, testPictureForTheManual},
 	} {
 		for _, kind := range test.kinds {
 			t.Run(test.name+"/"+string(kind), func(t *testing.T) {

@@ -242,9 +242,11 @@ type streams struct {
 	js natsjs.JetStream
 }
 
-func (s *system) streams() streams {
+func (s *system) streams() streams { return s.streamsOf("shop") }
+
+func (s *system) streamsOf(program string) streams {
 	s.t.Helper()
-	return streams{s.t, testenv.MustGet[natsjs.JetStream](s.t)(natsjs.New(s.connect("shop"), natsjs.WithDefaultTimeout(testenv.Patience)))}
+	return streams{s.t, testenv.MustGet[natsjs.JetStream](s.t)(natsjs.New(s.connect(program), natsjs.WithDefaultTimeout(testenv.Patience)))}
 }
 
 // add creates a stream, and stores messages with the stream's name as their subject.

@@ -26,8 +26,8 @@ import (
 var pictures = flag.String("pictures", "", "write pictures of the page into this directory")
 
 const (
-	wideWindow, phoneWindow = 1280, 360
-	windowHeight            = 900
+	wideWindow, phoneWindow, smallWindow = 1280, 360, 320
+	windowHeight                         = 900
 )
 
 // browser is a Chromium that the tests share.
@@ -253,10 +253,16 @@ func (p *tab) preferDark() {
 // picture saves a screenshot if the flag -pictures is set. The file's name ends with the kind of the server.
 func (p *tab) picture(name string) {
 	p.t.Helper()
+	p.pictureOf("body", name)
+}
+
+// pictureOf is like picture, but first scrolls to an element.
+func (p *tab) pictureOf(selector, name string) {
+	p.t.Helper()
 	if *pictures == "" {
 		return
 	}
-	p.expect("scrollTo(0, 0), true")
+	p.expect(fmt.Sprintf("document.querySelector(%q).scrollIntoView() ?? true", selector))
 	file := filepath.Join(*pictures, name+"-"+path.Base(p.t.Name())+".png")
 	testenv.Must(p.t, os.WriteFile(file, run(p, chromedp.CaptureScreenshot()), 0o644))
 }

@@ -284,8 +284,8 @@ func Text(err error) string {
 	for _, name := range [...]string{"subscriber: ", "publisher: ", "auth: TLS: "} {
 		text = strings.TrimPrefix(text, name)
 	}
-	return packagePrefixes.Replace(text)
+	return goNames.Replace(text)
 }
 
-// packagePrefixes removes the names of packages from the middle of an error text.
-var packagePrefixes = strings.NewReplacer(": subscriber: ", ": ", ": publisher: ", ": ")
+// goNames removes the names of packages from the middle of an error text, and names flags in place of fields.
+var goNames = strings.NewReplacer(": subscriber: ", ": ", ": publisher: ", ": ", "Config.InboxPrefix", "--inbox-prefix", "Config.Name", "--connection-name")

@@ -80,7 +80,7 @@ func TestConnectedOrderedReaderIsNotReplaced(t *testing.T) {
 func TestExpiringBacklogAndPause(t *testing.T) {
 	s := withConsumers(t, `,"max_age":10000000000`, `{"name":"dead","num_pending":5}`, `{"name":"held","paused":true}`)
 	o := NewSurvey(s, nil).Overview("", 1)
-	if !strings.HasSuffix(o.Summary, ": 1 stuck consumer, 1 paused consumer") || !strings.HasSuffix(o.Findings[0].Text, "max_age removes unread messages after 10.0 s") {
+	if !strings.HasSuffix(o.Summary, ": 1 stuck consumer, 1 paused consumer") || !strings.Contains(o.Findings[0].Text, "max_age removes unread messages after 10.0 s") {
 		t.Errorf("%s: %+v", o.Summary, o.Findings)
 	}
 }

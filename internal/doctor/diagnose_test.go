@@ -65,7 +65,7 @@ func TestIncident(t *testing.T) {
 	checkReport(t, r, Critical, `
 critical stuck: billing-2 has read nothing for 765 ms: 6.9 MiB are queued for it
 critical gone: shipping disconnected 7.1 s ago and has not reconnected: stale connection, it answered no PING
-warning consumer: consumer reports of stream ORDERS has 100 messages to deliver, but no program requests them
+warning consumer: consumer reports of stream ORDERS has 100 messages to deliver, but no program requests them (the server does not name its reader)
 ok account: stranger is subscribed in another account, OTHER
 ok near: audit is subscribed to orders.nwe, not orders.new: probably a typo
 ok stream: stream ORDERS stores the messages: it has 100 messages, the last 712 ms ago
@@ -78,7 +78,7 @@ ok queue: if a server loses power, queue group billing can lose messages: the ot
 	checkReport(t, Diagnose("orders.new", "APP", later, second), Critical, `
 critical gone: billing-2 disconnected 7.9 s ago and has not reconnected: stale connection, it answered no PING
 critical gone: shipping disconnected 19.1 s ago and has not reconnected: stale connection, it answered no PING
-warning consumer: consumer reports of stream ORDERS has 100 messages to deliver, but no program requests them
+warning consumer: consumer reports of stream ORDERS has 100 messages to deliver, but no program requests them (the server does not name its reader)
 ok account: stranger is subscribed in another account, OTHER
 ok near: audit is subscribed to orders.nwe, not orders.new: probably a typo
 ok stream: stream ORDERS stores the messages: it has 100 messages, the last 12.8 s ago
@@ -183,7 +183,7 @@ func TestStreamWithoutLeader(t *testing.T) {
 	}
 	for leader, want := range map[string]string{
 		"":   "critical stream: stream ORDERS has no leader, so it stores and delivers nothing",
-		"n1": "warning consumer: consumer reports of stream ORDERS has 5 messages to deliver, but no program requests them\nok stream: stream ORDERS stores the messages: it has 0 messages",
+		"n1": "warning consumer: consumer reports of stream ORDERS has 5 messages to deliver, but no program requests them (the server does not name its reader)\nok stream: stream ORDERS stores the messages: it has 0 messages",
 	} {
 		now := oneClient(Client{Name: "a"})
 		now.Servers = append(now.Servers, Server{ID: "M", Name: "n2", Now: now.At, Streams: []Stream{stream("")}})
@@ -215,10 +215,10 @@ func TestReconnectedAndPermissions(t *testing.T) {
 critical forbidden: user u has no permission to subscribe to orders.new: orders.> is denied
 warning forbidden: user u has no permission to publish to orders.new: only audit.> is allowed`)
 
-	if r := Diagnose("orders.new", "", &Snapshot{Unseen: []string{subscribersUnknown}}, nil); r.Status != Unknown {
+	if r := Diagnose("orders.new", "", &Snapshot{Unseen: []string{noList + "; " + getList}}, nil); r.Status != Unknown {
 		t.Errorf("nothing was seen: %+v", r)
 	}
-	if r := Diagnose("orders.new", "", &Snapshot{ConnectionLoss: "the connection is lost", Unseen: []string{subscribersUnknown}}, nil); r.Status != Critical || len(r.Unseen) != 0 {
+	if r := Diagnose("orders.new", "", &Snapshot{ConnectionLoss: "the connection is lost", Unseen: []string{noList + "; " + getList}}, nil); r.Status != Critical || len(r.Unseen) != 0 {
 		t.Errorf("the connection is lost: %+v", r)
 	}
 	if r := Diagnose("orders.new", "", &Snapshot{Probe: &Probe{Nobody: true}}, nil); r.Status != Critical {

@@ -32,6 +32,7 @@ type LostClient struct {
 	Address       string    `json:"address"`
 	Subscriptions int       `json:"subscriptions"`
 	Subjects      []Subject `json:"subjects"`
+	MoreSubjects  int       `json:"more_subjects,omitempty"`
 }
 
 // lossGap is the longest time between the first and the last disconnect of one Loss.
@@ -142,7 +143,7 @@ func isRandomToken(token string) bool {
 func (lost *disconnect) neededSubs() []Subscription {
 	c := lost.client
 	subs := slices.DeleteFunc(slices.Clone(c.Subs), func(sub Subscription) bool { return isInbox(sub.Subject) || c.wasOnlyWatching(sub) })
-	if len(subs) == 0 && max(c.NumSubs, len(c.Subs)) > 0 && lost.reason.level == Critical {
+	if len(subs) == 0 && max(c.NumSubs, len(c.Subs)) > 0 && (lost.reason.level == Critical || c.Reason == vanishedWhileBehind) {
 		return []Subscription{{Subject: anySubject}}
 	}
 	return subs
@@ -284,7 +285,8 @@ func (o *Overview) searchLosses(groups []lossGroup, wanted search) {
 		}
 		for _, lost := range g.all[:min(len(g.all), maxLossNames)] {
 			c := lost.client
-			g.Connections = append(g.Connections, LostClient{c.nameAs(onPage), c.address(), max(c.NumSubs, len(c.Subs)), wanted.firstSubjects(c)})
+			first, more := wanted.firstSubjects(c)
+			g.Connections = append(g.Connections, LostClient{c.nameAs(onPage), c.address(), max(c.NumSubs, len(c.Subs)), first, more})
 		}
 		o.Losses = append(o.Losses, g.Loss)
 	}

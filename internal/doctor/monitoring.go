@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,9 +56,14 @@ func QueryMonitoring(ctx context.Context, client *http.Client, urls []string, pr
 	unseen := snapshot.unseenPeers()
 	failed := len(slices.DeleteFunc(slices.Clone(failures), func(err error) bool { return err == nil }))
 	for i, err := range failures {
-		switch name := snapshot.memory.monitored[urls[i]]; {
-		case err == nil:
+		if err == nil {
 			continue
+		}
+		name := snapshot.memory.monitored[urls[i]]
+		if u, invalid := ParseMonitoringURL(urls[i]); invalid == nil {
+			snapshot.silentServers = append(snapshot.silentServers, cmp.Or(name, printableUpTo(u.Host, maxLabel)))
+		}
+		switch {
 		case name != "":
 			err = fmt.Errorf("%w; this is server %s", err, name)
 		case len(unseen) == failed: // its peers have its name, until they close their routes

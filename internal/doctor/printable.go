@@ -36,10 +36,13 @@ func onPage(text string) string {
 	return strings.ReplaceAll(printableUpTo(text, maxOnPage), `\\`, `\`)
 }
 
+// keyLength is the length of a public key, or of a server's ID.
+const keyLength = 56
+
 // shortServerName returns the server's name. If the name is a generated ID, which has 56 characters and
 // begins with N, it returns only the first 8.
 func shortServerName(name string) string {
-	if len(name) == 56 && name[0] == 'N' {
+	if len(name) == keyLength && name[0] == 'N' {
 		return name[:8] + "…"
 	}
 	return printable(name)

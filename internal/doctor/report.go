@@ -48,7 +48,7 @@ func (l *Level) UnmarshalText(text []byte) error {
 	return fmt.Errorf("doctor: no such level: %q", text)
 }
 
-// Report is the result of [Diagnose].
+// Report is the result of [Diagnose], or of [Survey.Report].
 type Report struct {
 	Time    time.Time `json:"time"`
 	Subject string    `json:"subject"`
@@ -100,15 +100,16 @@ const (
 
 // Subscriber is a client with a matching subscription.
 type Subscriber struct {
-	Name    string    `json:"name,omitempty"` // the name that the client sent
-	User    string    `json:"user,omitempty"`
-	Account string    `json:"account"`
-	Address string    `json:"address"`
-	Server  string    `json:"server"`
-	CID     uint64    `json:"cid"` // the server's ID of the connection
-	Subject string    `json:"subject"`
-	Queue   string    `json:"queue,omitempty"` // queue group
-	Since   time.Time `json:"since"`           // when the client connected
+	Name        string    `json:"name,omitempty"` // the name that the client sent
+	User        string    `json:"user,omitempty"`
+	Account     string    `json:"account"`
+	AccountName string    `json:"account_name,omitempty"` // from the account's JWT
+	Address     string    `json:"address"`
+	Server      string    `json:"server"`
+	CID         uint64    `json:"cid"` // the server's ID of the connection
+	Subject     string    `json:"subject"`
+	Queue       string    `json:"queue,omitempty"` // queue group
+	Since       time.Time `json:"since"`           // when the client connected
 	// Active is when the server last received data from the client. With nats-server, it is also
 	// when the server last sent data.
 	Active   time.Time  `json:"last_activity"`

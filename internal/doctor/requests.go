@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -47,6 +48,45 @@ func (l *requestLog) failures() (all []failedRequest) {
 		all = append(all, failedRequest{name, l.failed[name]})
 	}
 	return all
+}
+
+// ForbiddenError is the error of an [Ask] if the login lacks a permission for the request.
+type ForbiddenError struct {
+	Text    string
+	Subject string // of the request; "" if the login may not subscribe to the inbox for the answers
+}
+
+func (e *ForbiddenError) Error() string { return e.Text }
+
+const allowSubject = "allow this login to publish to "
+
+// missingPermission returns the remedy for a ForbiddenError, and "" for other errors.
+func missingPermission(err error) string {
+	e, isForbidden := errors.AsType[*ForbiddenError](err)
+	switch {
+	case !isForbidden:
+		return ""
+	case e.Subject == "":
+		return "pass --inbox-prefix with a prefix to which this login may subscribe"
+	}
+	if e.Subject == StreamListAPI { // the next request needs the second one
+		return allowSubject + StreamListAPI + " and " + ConsumerListAPI + "*"
+	}
+	tokens := strings.Split(e.Subject, ".")
+	if strings.HasPrefix(e.Subject, "$SYS.REQ.SERVER.") && len(tokens[3]) == keyLength { // a restart changes the server's ID
+		tokens[3] = "*"
+	}
+	return allowSubject + printableUpTo(strings.Join(tokens, "."), maxLabel)
+}
+
+// remedyForRefusal returns the remedy for the first refused request to the servers' monitoring, or "".
+func (l *requestLog) remedyForRefusal() string {
+	for _, r := range l.failures() {
+		if remedy := missingPermission(r.err); remedy != "" && r.name != userRequest {
+			return remedy
+		}
+	}
+	return ""
 }
 
 // watchAsk returns an Ask that records its failures. "No responders" is a complete answer: the server lacks that feature.

@@ -32,7 +32,7 @@ func (d *diagnosis) checkShares() {
 	gaps := slices.Concat(d.current.Gaps, d.leafGaps(), d.subscriptionGaps())
 	for _, sh := range d.shares {
 		isRead, isStored := d.receiversOf(sh)
-		where := printable(sh.subject) + accountSuffix(sh.account)
+		where := printable(sh.subject) + d.current.accountSuffix(sh.account)
 		f := Finding{Level: Critical, Kind: kindMapping, Remedy: "start a program that reads this subject, or change the mappings of the account",
 			Text: "a mapping gives some of the messages the subject " + where + ", which has no subscriber or consumer"}
 		open := "messages may arrive as " + where + ", and miss the subscribers: the doctor could not see "
@@ -54,7 +54,7 @@ func (d *diagnosis) checkShares() {
 
 // receiversOf reports whether a subscriber or consumer reads a share, and whether a stream stores it.
 func (d *diagnosis) receiversOf(sh share) (isRead, isStored bool) {
-	part := diagnosis{current: d.current, targets: make(map[string][]string), followed: make(map[target]importKinds)}
+	part := diagnosis{current: d.current, show: d.show, targets: make(map[string][]string), followed: make(map[target]importKinds)}
 	part.follow(sh.account, sh.subject, allImports)
 	part.checkStreams()
 	matches := subjects.Overlap

@@ -4,6 +4,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"vigil/internal/base/typo"
@@ -184,7 +185,7 @@ func (d *diagnosis) checkSimilar() {
 // checkSimilarStreams reports the streams with a subject that nearly matches, unless a stream stores the messages.
 func (d *diagnosis) checkSimilarStreams() {
 	_, streams := d.current.replicas()
-	if len(findHolders(streams, d.targets)) > 0 {
+	if slices.ContainsFunc(findHolders(streams, d.targets), func(h holder) bool { return h.path == published }) {
 		return
 	}
 	var similar []Finding

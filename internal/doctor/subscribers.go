@@ -5,7 +5,6 @@ package doctor
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -47,7 +46,7 @@ func (d *diagnosis) checkSubscribers() {
 			case len(sameSubject) > 0 && d.isRelay(subscribed{server: server, client: client}): // a server subscribes to the subjects that it maps
 			case len(sameSubject) > 0 && !d.inAccount(client):
 				d.add(Finding{Kind: kindAccount, Client: &sameSubject[0],
-					Text:   fmt.Sprintf("%s is subscribed in another account, %s", client.name(), printable(client.account())),
+					Text:   fmt.Sprintf("%s is subscribed in another account, %s", client.name(), printable(d.current.accountName(client.account()))),
 					Remedy: "messages do not pass between accounts, unless one exports the subject and the other imports it"})
 			case len(sameSubject) > 0:
 				d.add(Finding{Level: Warning, Kind: kindMapping, Client: &sameSubject[0],
@@ -58,7 +57,11 @@ func (d *diagnosis) checkSubscribers() {
 	}
 	d.listSubscribers(found)
 	if d.account == "" && len(accounts) > 1 {
-		names := slices.Sorted(maps.Keys(accounts))
+		var names []string
+		for key := range accounts {
+			names = append(names, d.current.accountName(key))
+		}
+		slices.Sort(names)
 		d.add(Finding{Kind: kindAccount,
 			Text: fmt.Sprintf("the subscribers are in %d accounts: %s; each receives only messages that its own account publishes or imports",
 				len(names), printable(strings.Join(names, ", "))),

@@ -16,6 +16,7 @@ import (
 
 // Account has the rules by which an account changes or passes on messages.
 type Account struct {
+	Name     string                   `json:"name_tag"` // from its JWT
 	Mappings map[string][]Destination `json:"mappings"` // by the published subject
 	Imports  []Import                 `json:"imports"`
 }
@@ -94,7 +95,7 @@ const completeWeights = "unless that is intended, make its weights add up to 100
 func (d *diagnosis) mapped(account, published string) (results []string) {
 	report := func(subject string) {
 		if results = append(results, subject); subject != published {
-			d.addOnce(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", accountSuffix(account), printable(subject)),
+			d.addOnce(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", d.current.accountSuffix(account), printable(subject)),
 				Remedy: "subscribers and streams need the new subject"})
 		}
 	}
@@ -124,7 +125,7 @@ func (d *diagnosis) mapped(account, published string) (results []string) {
 		}
 		if weight > 0 && weight < 100 {
 			d.addOnce(Finding{Level: Warning, Kind: kindMapping, Remedy: completeWeights,
-				Text: fmt.Sprintf("the mapping of %s%s drops %d%% of the messages", printable(from), accountSuffix(account), 100-weight)})
+				Text: fmt.Sprintf("the mapping of %s%s drops %d%% of the messages", printable(from), d.current.accountSuffix(account), 100-weight)})
 		}
 		replaced = replaced || len(mappings[from]) > 0 && subjects.Covers(from, published)
 	}
@@ -195,7 +196,7 @@ func (d *diagnosis) followServices(account, subject string) {
 			// The mappings of the exporting account apply to a request, too.
 			renamed, exact := d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote, i.Type)
 			for _, request := range d.mapped(i.Account, renamed) {
-				d.reportImport(i.Account, request, exact, account+" imports the service")
+				d.reportImport(i.Account, request, exact, d.current.accountName(account)+" imports the service")
 				d.follow(i.Account, request, serviceImports)
 			}
 		}
@@ -207,7 +208,7 @@ func (d *diagnosis) followStreams(account, subject string) {
 		for _, i := range d.current.Accounts[importer].Imports {
 			if i.Type == "stream" && !i.Invalid && i.Account == account && subjects.Overlap(i.Remote, subject) {
 				renamed, exact := d.rename(importer, subject, i.Remote, i.Local, i.Type)
-				d.reportImport(importer, renamed, exact, "it imports them from "+account)
+				d.reportImport(importer, renamed, exact, "it imports them from "+d.current.accountName(account))
 				d.follow(importer, renamed, noImports)
 			}
 		}
@@ -228,7 +229,7 @@ func (d *diagnosis) reportImport(account, subject string, exact bool, why string
 		as, remedy = "perhaps as", "subscribers in that account need the new subject: look it up in the import's rule"
 	}
 	d.addOnce(Finding{Kind: kindMapping, Remedy: remedy,
-		Text: fmt.Sprintf("the messages arrive in account %s %s %s: %s", printable(account), as, printable(subject), printableUpTo(why, maxLabel))})
+		Text: fmt.Sprintf("the messages arrive in account %s %s %s: %s", printable(d.current.accountName(account)), as, printable(subject), printableUpTo(why, maxLabel))})
 }
 
 // addOnce adds a finding, unless the report has it. The messages may reach an account in several ways.
@@ -246,7 +247,7 @@ func (d *diagnosis) rename(account, subject, from, to, importType string) (renam
 		anyOrder, _ := rename(from, from, to)
 		remedy := "run vigil doctor SUBJECT with the new subject and its --account"
 		if importType == "stream" && d.current.Accounts[account].hasMappingFor(anyOrder) { // that report would apply the mapping
-			remedy = "compare the import's rule with the subscriptions in account " + printable(account) + "; its mappings do not apply to imported messages"
+			remedy = "compare the import's rule with the subscriptions in account " + printable(d.current.accountName(account)) + "; its mappings do not apply to imported messages"
 		}
 		d.gaps = append(d.gaps, Gap{What: unknownResult(from, to), Remedy: remedy})
 		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})

@@ -22,7 +22,11 @@ const (
 // Text formats the report for one screen. Its first line is a complete result for Nagios.
 func (r *Report) Text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-8s  %s: %s\n", strings.ToUpper(levelNames[r.Status]), printable(r.Subject), r.Summary)
+	headline := r.Summary
+	if r.Subject != "" {
+		headline = printable(r.Subject) + ": " + headline
+	}
+	fmt.Fprintf(&b, "%-8s  %s\n", strings.ToUpper(levelNames[r.Status]), headline)
 	shown, notes := 0, make(map[string]int) // notes: their number by kind
 	// The findings are sorted by level, with the notes last. So maxNotesPerKind skips only notes.
 	for i, f := range r.Findings {

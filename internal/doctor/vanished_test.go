@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -87,5 +88,33 @@ func TestNewStreamMayLackALeader(t *testing.T) {
 		if o := NewSurvey(s, nil).Overview("", 1); o.Status != want {
 			t.Errorf("created at %s: %v: %s", created, o.Status, o.Summary)
 		}
+	}
+}
+
+func TestClientThatVanishesWhileBehind(t *testing.T) {
+	start := time.Now()
+	var previous Snapshot
+	look := func(after time.Duration, servers ...Server) (Level, string) {
+		s := &Snapshot{At: start.Add(after), OwnAccountOnly: true, Account: globalAccount}
+		for _, server := range servers {
+			server.Now = s.At
+			s.add(server)
+		}
+		s.Recall(&previous)
+		previous = *s
+		o := NewSurvey(s, nil).Overview("", 1)
+		return o.Status, fmt.Sprint(o.Findings)
+	}
+	reader := func(cid uint64, name string, pending int64) Client {
+		return Client{CID: cid, Name: name, Start: start, Pending: pending, Subs: []Subscription{{Subject: "_INBOX.a"}}}
+	}
+	look(0, Server{ID: "S", Clients: []Client{reader(1, "siren", slowBacklog), reader(2, "archive", slowBacklog)}})
+	look(time.Second, Server{ID: "S", Clients: []Client{reader(1, "siren", slowBacklog), reader(2, "archive", 0)}})
+	look(2 * time.Second) // the server does not answer
+	if level, findings := look(3*time.Second, Server{ID: "S"}); level != Warning || !strings.Contains(findings, "siren") || strings.Contains(findings, "archive") {
+		t.Errorf("after both have left: %v, %s", level, findings)
+	}
+	if level, findings := look(missLost+2*time.Second, Server{ID: "S"}); level != Note {
+		t.Errorf("after 10 minutes: %v, %s", level, findings)
 	}
 }

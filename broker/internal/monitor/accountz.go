@@ -20,6 +20,7 @@ type accountz struct {
 
 type accountInfo struct {
 	Name      string    `json:"account_name"`
+	NameTag   string    `json:"name_tag,omitempty"`
 	Issuer    string    `json:"issuer_key,omitempty"`
 	Updated   time.Time `json:"update_time"`
 	IsSystem  bool      `json:"is_system,omitempty"`
@@ -41,7 +42,7 @@ func (m *Monitor) accountz(name string) (*accountz, error) {
 		answer.Accounts = append(answer.Accounts, a.Account)
 		if name != "" && a.Account == name {
 			answer.Account = &accountInfo{
-				Name: name, Updated: v.ConfigLoadTime, IsSystem: name == v.SystemAccount, Complete: true,
+				Name: name, NameTag: a.NameTag, Updated: v.ConfigLoadTime, IsSystem: name == v.SystemAccount, Complete: true,
 				Clients: a.Conns, Leafs: a.Leafs, Subs: a.NumSubs,
 			}
 			if a.Rules != nil {

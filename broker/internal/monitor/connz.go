@@ -155,7 +155,7 @@ const globalAccount = "$G"
 
 // addAuth adds the user, certificates and account, for a query with auth=true.
 func (c *Conn) addAuth() {
-	c.User, c.TLSPeerCerts = c.Auth.User, c.Auth.Certs
+	c.User, c.NameTag, c.TLSPeerCerts = c.Auth.User, c.Auth.AccountName, c.Auth.Certs
 	if c.Auth.Account != globalAccount {
 		c.Account = c.Auth.Account
 	}

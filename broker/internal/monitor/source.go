@@ -74,6 +74,8 @@ type Account struct {
 	Inserts, Removes uint64 `json:"-"`
 	// Lookups counts the searches for the subscriptions that match a subject.
 	Lookups uint64 `json:"-"`
+	// NameTag is the name in the account's JWT, or "".
+	NameTag string `json:"-"`
 	// Issuer returns the key that has signed the account. It is nil if accounts are not signed.
 	Issuer func() string `json:"-"`
 	// Rules returns the account's imports and mappings.
@@ -142,10 +144,11 @@ type Conn struct {
 	TLSFirst     bool       `json:"tls_first,omitempty"`
 	User         string     `json:"authorized_user,omitempty"`
 	Account      string     `json:"account,omitempty"`
+	NameTag      string     `json:"name_tag,omitempty"`
 	Subs         []string   `json:"subscriptions_list,omitempty"`
 	SubsDetail   []Sub      `json:"subscriptions_list_detail,omitempty"`
 
-	// Auth is the client's user. Its fields are copied to User, Account and TLSPeerCerts if the
+	// Auth is the client's user. Its fields are copied to User, Account, NameTag and TLSPeerCerts if the
 	// query has auth=true.
 	Auth Auth `json:"-"`
 	// RoundTrip and Lived are the same durations as RTT and Uptime, for sorting.
@@ -161,6 +164,7 @@ type Conn struct {
 // Auth is the user of a client, with its account and certificates.
 type Auth struct {
 	User, Account string
+	AccountName   string // from the account's JWT, or ""
 	Certs         []PeerCert
 }
 

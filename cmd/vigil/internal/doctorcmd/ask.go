@@ -42,7 +42,7 @@ func (src *sources) ask(ctx context.Context, m doctor.Message) (answers [][]byte
 		if err == nil {
 			reply.Data, err = decompress(reply.Header, reply.Data)
 		}
-		_, isForbidden := errors.AsType[*publisher.PermissionError](err)
+		refusal, isForbidden := errors.AsType[*publisher.PermissionError](err)
 		switch {
 		case err == nil:
 		case errors.Is(err, publisher.ErrNoHeaders) && m.WantsGzip:
@@ -54,8 +54,10 @@ func (src *sources) ask(ctx context.Context, m doctor.Message) (answers [][]byte
 			return nil, errSeriesTooLong
 		case errors.Is(err, context.DeadlineExceeded), context.Cause(ctx) == context.DeadlineExceeded:
 			return nil, fmt.Errorf("no answer within %v", src.flags.timeout)
+		case isForbidden && refusal.Subscription:
+			return nil, &doctor.ForbiddenError{Text: refusal.Error()}
 		case isForbidden:
-			return nil, forbiddenError{errors.New(cli.Text(err))}
+			return nil, &doctor.ForbiddenError{Text: cli.Text(err), Subject: m.Subject}
 		default:
 			return nil, errors.New(cli.Text(err))
 		}

@@ -34,7 +34,7 @@ type doctorFlags struct {
 func Doctor() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
-		Use:   "doctor SUBJECT",
+		Use:   "doctor [SUBJECT]",
 		Short: "Find out why a subscriber to SUBJECT receives nothing",
 		Long: `Find out why a subscriber to SUBJECT receives nothing. The report has the worst
 finding first, and lists
@@ -49,6 +49,8 @@ finding first, and lists
   - imports and mappings that pass the messages on;
   - streams that store or copy the messages, or are full;
   - consumers that do not deliver.
+
+Without SUBJECT, it checks all clients, streams and consumers, as the page of --serve does.
 
 Which clients the command sees depends on how you run it:
 
@@ -72,12 +74,18 @@ SUBJECT receive no message from it, except with --probe.
 
 The exit status is that of a Nagios plugin: 0 no problem, 1 warning, 2 critical, 3 the
 command could not see enough, or its flags, files or login are wrong.`,
-		Example: `  vigil doctor orders.new
+		Example: `  vigil doctor --monitor http://n1:8222
+  vigil doctor orders.new
   vigil doctor orders.new --creds system.creds
   vigil doctor orders.new --monitor http://n1:8222,http://n2:8222,http://n3:8222
   vigil doctor orders.new --watch`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), args[0]) },
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.checkSubject(args); err != nil {
+				return err
+			}
+			return f.run(cmd.Context(), strings.Join(args, ""))
+		},
 	}
 	cli.SetUsageStatus(cmd, output.StatusUnknown)
 	f.register(cmd)
@@ -106,16 +114,35 @@ const firstInterval = time.Second
 // probeText is the payload of the message that --probe publishes.
 const probeText = "Test message of vigil doctor --probe. Please ignore it."
 
-// run takes two snapshots of the servers, compares them and prints the report. With --watch, it
-// continues until ctx is done.
-func (f *doctorFlags) run(ctx context.Context, subj string) error {
+// checkSubject checks the command's argument, if there is one. An empty one is an error, because it may be an unset variable.
+func (f *doctorFlags) checkSubject(args []string) error {
+	if len(args) == 0 {
+		if f.probe || f.account != "" {
+			return cli.Usagef("--probe and --account need a SUBJECT")
+		}
+		return nil
+	}
 	check := subject.CheckPattern
 	if f.probe {
 		check = subject.Check // no message can be published to a subject with wildcards
 	}
-	if err := check(subj); err != nil {
+	if err := check(args[0]); err != nil {
 		return &cli.UsageError{Err: err}
 	}
+	return nil
+}
+
+// diagnose returns the report for subj, or the findings of the web page for "".
+func (f *doctorFlags) diagnose(subj string, current, previous *doctor.Snapshot) doctor.Report {
+	if subj == "" {
+		return doctor.NewSurvey(current, previous).Report()
+	}
+	return doctor.Diagnose(subj, f.account, current, previous)
+}
+
+// run takes two snapshots of the servers, compares them and prints the report. With --watch, it
+// continues until ctx is done.
+func (f *doctorFlags) run(ctx context.Context, subj string) error {
 	if f.Name != "" {
 		return cli.Usagef("--connection-name cannot be used here: the doctor recognizes its own connection by the name %q", doctor.Name)
 	}
@@ -138,11 +165,11 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 		f.PrintNote(time.Now(), "--probe publishes a message to "+subj+"; all its subscribers receive it")
 		probe, interval = src.probe(ctx), firstInterval
 	}
-	// A report compares two snapshots. If no server listed its clients, there is nothing to compare, so the
-	// first snapshot is used for both.
+	// A report compares two snapshots. If no server listed its clients, one about a subject has nothing to
+	// compare, so it uses the first snapshot for both.
 	for ; ; interval = f.interval {
 		current := previous
-		if len(previous.Servers) > 0 || f.watch {
+		if len(previous.Servers) > 0 || f.watch || subj == "" {
 			if err := wait.For(ctx, interval); err != nil {
 				return err
 			}
@@ -151,7 +178,7 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 			}
 		}
 		current.Probe = probe
-		report := doctor.Diagnose(subj, f.account, current, previous)
+		report := f.diagnose(subj, current, previous)
 		if err := f.print(&report); err != nil {
 			return doctorError(ctx, err)
 		}

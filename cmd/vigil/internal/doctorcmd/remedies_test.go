@@ -181,7 +181,8 @@ func TestRemedyForAJWT(t *testing.T) {
 		return nc, received
 	}
 	old, _ := startWorker("jobs.a")
-	awaitRemedy(t, "jobs.a", monitor(s)+" --account APP", "pass its public key")
+	awaitRemedy(t, "jobs.a", monitor(s)+" --account OTHER", "pass its public key")
+	awaitRemedy(t, "jobs.a", monitor(s)+" --account APP", "change the permissions in its JWT")
 	awaitRemedy(t, "jobs.a", monitor(s)+" --account "+accountID, "change the permissions in its JWT")
 	old.Close()
 	if _, received := startWorker(); received() != 1 {
@@ -341,7 +342,7 @@ func TestRemediesForTheDoctorsView(t *testing.T) {
 		"monitoring":       {"news", as("app", single), "pass --monitor", as("app", single) + monitor(single)},
 		"no list":          {"jobs", as("blind", single), "pass --monitor", monitor(single)},
 		"keep the login":   {"jobs", as("worker", single), "keep this login, and add the monitoring URL", as("worker", single) + monitor(single)},
-		"JetStream's API":  {"jobs", as("core", single), "may publish to $JS.API.>", as("app", single)},
+		"JetStream's API":  {"jobs", as("core", single), "publish to $JS.API.STREAM.LIST and $JS.API.CONSUMER.LIST.*", as("app", single)},
 		"account":          {"both", monitor(single), "--account NAME", monitor(single) + " --account OTHER"},
 		"account's name":   {"jobs", monitor(single) + " --account app", "check the name", monitor(single) + " --account APP"},
 		"each server":      {"jobs", monitor(n2), "pass the monitoring URL of each server", monitor(n1, n2)},

@@ -63,13 +63,7 @@ func (f *doctorFlags) registerServe(cmd *cobra.Command) {
 	cmd.Flags().Lookup("serve").NoOptDefVal = "true" // the address is optional
 	cmd.Long += serveText
 	cmd.Example += serveExample
-	checkSubject, runReport := cmd.Args, cmd.RunE // for the command without --serve
-	cmd.Args = func(cmd *cobra.Command, given []string) error {
-		if serve.given {
-			return cobra.MaximumNArgs(1)(cmd, given)
-		}
-		return checkSubject(cmd, given)
-	}
+	runReport := cmd.RunE // for the command without --serve
 	cmd.RunE = func(cmd *cobra.Command, given []string) error {
 		if !serve.given {
 			return runReport(cmd, given)
@@ -104,8 +98,7 @@ func (f *doctorFlags) serve(cmd *cobra.Command, address string) error {
 	if err != nil {
 		return &cli.StatusError{Status: output.StatusUnknown, Err: fmt.Errorf("%w; pass another address, such as --serve 127.0.0.1:0 for any free port", err)}
 	}
-	// With --monitor, a snapshot is possible although the connection was lost. The page shows the loss as an
-	// error.
+	// The page shows a lost connection as an error, and keeps its older data.
 	takeSnapshot := func(ctx context.Context) (*doctor.Snapshot, error) {
 		src.retrySilent()
 		snapshot, err := src.takeSnapshot(ctx)
