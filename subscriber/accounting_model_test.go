@@ -47,6 +47,9 @@ func TestAccounting(t *testing.T) {
 	for i := range count {
 		seeds = append(seeds, max(*firstSeed, 1)+i)
 	}
+	if keepsHistories() {
+		makeRepeatable(t)
+	}
 	slices.Sort(seeds)
 	for _, seed := range slices.Compact(seeds) {
 		kinds := []plot{keepsEnd, losesEnd}
@@ -55,13 +58,21 @@ func TestAccounting(t *testing.T) {
 			kinds = append(kinds, hasReturn)
 		}
 		for _, kind := range kinds {
-			t.Run(fmt.Sprint(seed, ",", kind), func(t *testing.T) { runSchedule(t, seed, kind) })
+			name := fmt.Sprint(seed, ",", kind)
+			t.Run(name, func(t *testing.T) {
+				if keepsHistories() {
+					recordOrCompare(t, name, func() string { return runSchedule(t, seed, kind) })
+					return
+				}
+				t.Parallel()
+				runSchedule(t, seed, kind)
+			})
 		}
 	}
 }
 
-func runSchedule(t *testing.T, seed int, kind plot) {
-	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+func runSchedule(t *testing.T, seed int, kind plot) (history string) {
+	inBubble(t, broker.Config{}, func(t *testing.T, p *slowPath) {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		s := randomSetup(random)
 		switch kind {
@@ -85,7 +96,9 @@ func runSchedule(t *testing.T, seed int, kind plot) {
 		w.note("repeat with -run TestAccounting -accounting.seed %d", seed)
 		newSchedule(w, random).run()
 		w.finish()
+		history = w.historyText()
 	})
+	return history
 }
 
 func oneOf[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }

@@ -2,9 +2,9 @@ package subscriber
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"time"
 
+	"vigil/internal/base/jitter"
 	"vigil/internal/base/wait"
 	"vigil/internal/protocol/wire"
 )
@@ -106,7 +106,7 @@ func blockedError(consumer string, seq uint64, isShared bool) error {
 func (r *replay) stepAside(lost <-chan struct{}) {
 	r.stopReading(time.Now())
 	select {
-	case <-time.After(durablePullExpiry + rand.N(durablePullExpiry)):
+	case <-time.After(durablePullExpiry + jitter.Below(durablePullExpiry)):
 	case <-lost:
 	case <-r.sub.queue.finished:
 	case <-r.ctx.Done():

@@ -2,12 +2,12 @@ package search
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/base/jitter"
 	"vigil/internal/base/wait"
 )
 
@@ -57,7 +57,7 @@ type Search[C any] struct {
 
 // New prepares a search, which ends with ctx or Stop.
 func New[C any](ctx context.Context, r Request, h Callbacks[C]) *Search[C] {
-	s := &Search[C]{caller: h, plan: NewPlan(r, h.Timing, time.Now(), rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))}
+	s := &Search[C]{caller: h, plan: NewPlan(r, h.Timing, time.Now(), jitter.New())}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	return s
 }
@@ -402,7 +402,7 @@ func (l *loginSlots) acquire(ctx context.Context) bool {
 	for l.used.Add(1) > maxDoubtLogins {
 		l.release()
 		select {
-		case <-time.After(rand.N(2 * slotRetry)):
+		case <-time.After(jitter.Below(2 * slotRetry)):
 		case <-ctx.Done():
 			return false
 		}
