@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -98,6 +99,35 @@ func TestPageListsWhatItCannotSee(t *testing.T) {
 			if !strings.Contains(unseen, topic) {
 				t.Errorf("%q is not in %s", topic, unseen)
 			}
+		}
+	}
+}
+
+func TestWatchThatWasAheadStaysAWarning(t *testing.T) {
+	var previous *Snapshot
+	for i, last := range []uint64{3, 3, 15, 16} {
+		watch := fmt.Sprintf(`{"name":"watch","push_bound":true,"delivered":{"stream_seq":%d},"config":{"ack_policy":"none","deliver_subject":"in","opt_start_seq":10}}`, max(last, 9))
+		s := withConsumers(t, "", watch)
+		s.Servers[0].Streams[0].State.LastSequence = &last
+		if o := NewSurvey(s, previous).Overview("", 1); i > 0 && o.Status != Warning {
+			t.Errorf("at sequence %d: %s", last, o.Summary)
+		}
+		previous = s
+	}
+}
+
+func TestSearchFindsTheReadersOfCopies(t *testing.T) {
+	var streams []Stream
+	if err := json.Unmarshal([]byte(`[
+		{"name":"ORDERS","config":{"subjects":["Jobs","in.*"],"subject_transform":{"src":"in.*","dest":"out.$1"}}},
+		{"name":"COPY","config":{"mirror":{"name":"ORDERS"}},"consumer_detail":[{"name":"c","reader_cids":[1]}]},
+		{"name":"FAR","config":{"mirror":{"name":"ORDERS","external":{"api":"$JS.hub.API"}}},"consumer_detail":[{"name":"f","reader_cids":[2]}]}]`), &streams); err != nil {
+		t.Fatal(err)
+	}
+	survey := NewSurvey(SnapshotOf(Server{ID: "S", Vigil: true, Streams: streams, Clients: []Client{{CID: 1}, {CID: 2}}}), nil)
+	for search, want := range map[string]int{"Jobs": 1, "in.a": 1, "out.a": 1, "prices": 0} {
+		if got := survey.Overview(search, 2).Matching; got != want {
+			t.Errorf("%s matches %d clients, want %d", search, got, want)
 		}
 	}
 }

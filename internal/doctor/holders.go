@@ -32,7 +32,8 @@ const (
 // findHolders returns the streams that store the messages, then those that copy them, and then the others. targets has the
 // subjects of the messages, by account.
 func findHolders(streams []*Stream, targets map[string][]string) (holders []holder) {
-	found, exists := make(map[streamKey]bool), make(map[streamKey]bool)
+	found, byName := make(map[streamKey]bool), make(map[string][]*Stream)
+	var copies []*Stream
 	add := func(h holder) {
 		if h.subject == "" || found[h.stream.key()] {
 			return
@@ -44,36 +45,56 @@ func findHolders(streams []*Stream, targets map[string][]string) (holders []hold
 		holders = append(holders, h)
 	}
 	for _, s := range streams {
-		exists[s.key()] = true
+		byName[s.name()] = append(byName[s.name()], s)
+		if s.Config.Mirror != nil || len(s.Config.Sources) > 0 {
+			copies = append(copies, s)
+		}
 		for _, subject := range targets[s.Account] {
 			if slices.ContainsFunc(s.Config.Subjects, func(p string) bool { return subjects.Overlap(p, subject) }) {
 				add(holder{stream: s, subject: subject})
 			}
 		}
 	}
-	for i := 0; i < len(holders); i++ { // holders grows
-		h := holders[i]
-		for _, s := range streams {
-			for _, o := range origins(s.Config.Mirror, s.Config.Sources) {
-				if h.stream.key() == (streamKey{s.Account, o.Name}) { // a stream does not report its domain, so the name decides
-					add(holder{stream: s, subject: o.copies(h.subject), origin: o.Name})
+	followed := 0
+	addCopies := func() {
+		for ; followed < len(holders); followed++ { // holders grows
+			h := holders[followed]
+			for _, s := range copies {
+				for _, o := range origins(s.Config.Mirror, s.Config.Sources) {
+					if s.hasOrigin(o, h.stream) {
+						add(holder{stream: s, subject: o.copies(h.subject), origin: o.Name, path: h.path})
+					}
 				}
 			}
 		}
 	}
+	addCopies()
 	for _, s := range streams {
 		for _, subject := range targets[s.Account] {
 			if s.renamesTo(subject) {
 				add(holder{stream: s, subject: subject, path: renamed})
 			}
 			for _, o := range origins(s.Config.Mirror, s.Config.Sources) {
-				if isSeen := o.Name != s.name() && exists[streamKey{s.Account, o.Name}]; o.External != nil && !isSeen {
+				isOrigin := func(other *Stream) bool { return s.hasOrigin(o, other) }
+				if o.External != nil && !slices.ContainsFunc(byName[o.Name], isOrigin) {
 					add(holder{stream: s, subject: o.copies(subject), origin: o.Name, path: farCopy})
 				}
 			}
 		}
 	}
+	addCopies()
 	return holders
+}
+
+// hasOrigin reports whether o, the mirror or a source of s, is the stream other.
+func (s *Stream) hasOrigin(o origin, other *Stream) bool {
+	isInItsDomain := o.External == nil || other.domain != "" && o.External.API == "$JS."+other.domain+".API"
+	return other.key() == streamKey{s.Account, o.Name} && isInItsDomain
+}
+
+// names reports whether a filter of the consumer matches subject with more than wildcards.
+func (c *Consumer) names(subject string) bool {
+	return slices.ContainsFunc(c.filters(), func(filter string) bool { return overlapLiterally(filter, subject) })
 }
 
 // renamesTo reports whether a transform of s makes subject. One that can make any subject does not count.
@@ -92,7 +113,7 @@ func (h holder) hasSubject(consumers map[string]reportedConsumer) bool {
 		return true
 	}
 	for _, c := range consumers {
-		provesSubject := len(c.filters()) > 0 && (c.Pending > 0 || !c.Delivered.Time.IsZero())
+		provesSubject := c.names(h.subject) && (c.Pending > 0 || !c.Delivered.Time.IsZero())
 		if c.reads(h.subject) && (h.path == renamed || provesSubject) {
 			return true
 		}
@@ -101,19 +122,20 @@ func (h holder) hasSubject(consumers map[string]reportedConsumer) bool {
 }
 
 // checkPossibleReaders reports the consumers of a far copy that read all its subjects, which may include that of h.
+// If the subject has a subscriber of its own, their faults are probably about another one.
 func (d *diagnosis) checkPossibleReaders(h holder, current, previous map[string]reportedConsumer) {
-	stream := printable(h.stream.name())
-	gap := Gap{What: "whether stream " + stream + " has the subject: its origin is in another domain or account",
-		Remedy: "run vigil doctor without a subject, or " + monitorBothEnds}
+	stream, level := printable(h.stream.name()), Unknown
+	if slices.ContainsFunc(d.interests, func(in interest) bool { return in.via.at == nil }) {
+		level = Note
+	}
 	for _, name := range slices.Sorted(maps.Keys(current)) {
 		c := current[name]
-		if len(c.filters()) > 0 {
+		if !c.reads(h.subject) || c.names(h.subject) {
 			continue
 		}
-		d.gaps = append(d.gaps, gap)
-		d.addUnseen(gap.What, gap.Remedy)
+		d.addUnseen("whether stream "+stream+" has the subject: its origin is in another domain or account", "run vigil doctor without a subject, or "+monitorBothEnds)
 		if f := d.consumerFinding(c, previous[name].Consumer); f.Level > Note {
-			f.Level, f.Text = Unknown, "if stream "+stream+" has the subject: its consumer "+printable(name)+" "+f.Text
+			f.Level, f.Text = level, "if stream "+stream+" has the subject: its consumer "+printable(name)+" "+f.Text
 			d.add(f)
 		}
 	}

@@ -44,7 +44,7 @@ func TestListsAreReadCompletely(t *testing.T) {
 		text, _ := json.Marshal(make([]Consumer, min(page, total-request.Offset)))
 		return [][]byte{fmt.Appendf(nil, `{"total":%d,"consumers":%s}`, total, text)}, nil
 	}
-	got, err := ownStreams(t.Context(), jsList{ask, 0, StreamListAPI, "orders.>"}, "$G", false)
+	got, err := ownStreams(t.Context(), jsList{ask, 0, StreamListAPI, "orders.>"}, "$G")
 	if len(got) != streams || err != nil {
 		t.Fatalf("%d streams, %v", len(got), err)
 	}
@@ -65,7 +65,7 @@ func TestLongListOfClusterIsLeftOut(t *testing.T) {
 		}
 		return [][]byte{[]byte(answer)}, nil
 	}
-	if _, err := ownStreams(t.Context(), jsList{ask, 64 << 10, StreamListAPI, "orders"}, "$G", false); !errors.Is(err, errTooLarge) {
+	if _, err := ownStreams(t.Context(), jsList{ask, 64 << 10, StreamListAPI, "orders"}, "$G"); !errors.Is(err, errTooLarge) {
 		t.Errorf("got %v, want %v", err, errTooLarge)
 	}
 }
@@ -84,9 +84,15 @@ func TestPageListsManyStreamsOfADistantServer(t *testing.T) {
 			return [][]byte{text}, err
 		}
 		begun := time.Now()
-		streams, err := ownStreams(t.Context(), jsList{ask, 0, StreamListAPI, ""}, "A", false)
+		streams, err := ownStreams(t.Context(), jsList{ask, 0, StreamListAPI, ""}, "A")
 		if took := time.Since(begun); err != nil || len(streams) != count || len(streams[count-1].Consumers) != 1 || took > 2*time.Second {
 			t.Errorf("got %d streams after %v, and the error %v", len(streams), took, err)
 		}
 	})
+}
+
+func ownStreams(ctx context.Context, list jsList, account string) ([]Stream, error) {
+	listed, err := askStreams(ctx, list)
+	streams, consumersErr := addConsumers(ctx, list, listed, account)
+	return streams, errors.Join(err, consumersErr)
 }

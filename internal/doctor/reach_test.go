@@ -142,7 +142,6 @@ warning stream: stream FULL cannot copy the messages from stream S: no space
 warning consumer: consumer c of stream ALL has 2 messages to deliver, but no program requests them (the server does not name its reader)
 ok stream: stream S stores the messages: it has 0 messages
 ok stream: stream M copies the messages from stream S: it has 0 messages
-ok stream: stream FAR copies the messages from stream S: it has 0 messages
 ok stream: stream ALL copies the messages from stream M: it has 0 messages`)
 }
 

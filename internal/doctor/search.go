@@ -15,9 +15,10 @@ import (
 
 // search is the text for which the user searches.
 type search struct {
-	text         string            // in lower case
-	subject      string            // the text, if it can be a subject; otherwise ""
-	accountNames map[string]string // by key
+	text         string               // in lower case
+	subject      string               // the text, if it can be a subject; otherwise ""
+	accountNames map[string]string    // by key
+	holders      map[streamKey]holder // the streams that have the text as a subject
 }
 
 // newSearch returns the search for a text that the user typed.
@@ -28,6 +29,18 @@ func newSearch(text string, in *Snapshot) search {
 	// subject, such a text would only find the clients with a wildcard subscription such as >.
 	if strings.Contains(text, ".") && strings.ContainsFunc(text, unicode.IsLetter) && !strings.ContainsFunc(text, unicode.IsSpace) {
 		s.subject = text
+	}
+	if subjects.CheckPattern(text) != nil {
+		return s
+	}
+	_, streams := in.replicas()
+	targets := make(map[string][]string)
+	for _, stream := range streams {
+		targets[stream.Account] = []string{text}
+	}
+	s.holders = make(map[streamKey]holder)
+	for _, h := range findHolders(streams, targets) {
+		s.holders[h.stream.key()] = h
 	}
 	return s
 }

@@ -90,7 +90,7 @@ func startDomains(t *testing.T, inHub, inLeaf string) (hub, leaf *server.Server)
 func TestStoppedReaderOfAFarMirror(t *testing.T) {
 	t.Parallel()
 	natsserver.Need(t, "2.11", "traces")
-	for filter, withoutOrigin := range map[string]doctor.Level{"orders.>": warning, "": unknown} {
+	for filter, withoutOrigin := range map[string]doctor.Level{"orders.>": warning, ">": unknown, "": unknown} {
 		hub, leaf := startDomains(t, withStreams(t, "hub"), withStreams(t, "edge"))
 		js, _ := addStream(t, login(t, hub, "app"), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
 		_, mirror := addStream(t, login(t, leaf, "app"), jetstream.StreamConfig{Name: "COPY", Mirror: &jetstream.StreamSource{Name: "ORDERS", Domain: "hub"}})
@@ -100,6 +100,10 @@ func TestStoppedReaderOfAFarMirror(t *testing.T) {
 		awaitStatus(t, "orders.new", monitor(hub, leaf), warning, stopped)
 		awaitStatus(t, "orders.new", as("app", leaf), withoutOrigin, stopped)
 		awaitStatus(t, "prices", as("app", leaf), critical, "there are no subscribers")
+		awaitStatus(t, "prices", monitor(leaf), critical, "there are no subscribers")
+		subscribe(t, login(t, leaf, "app"), "chat")
+		awaitCure(t, "chat", as("app", leaf))
+		awaitCure(t, "chat", monitor(leaf))
 	}
 }
 
