@@ -8,6 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/protocol/jsapi"
+	"vigil/subscriber/internal/position"
 )
 
 // IsReaderReleased reports whether the Subscriber has no reference to the reader of s.
@@ -65,7 +66,9 @@ func TestDeliveryWakesWorkersOnlyForFreeHandler(t *testing.T) {
 		q.opts.concurrency = c.handlers
 		w := newWorkers(&streamReader{sub: q.Subscription, wake: make(chan struct{}, 1)})
 		w.awaited = c.awaited
-		w.jobs.overdue = make([]*unackedMsg, c.overdue)
+		for range c.overdue {
+			w.jobs.MarkOverdue(position.ID{})
+		}
 		w.handleDelivery(message("s", "ack", "", "job"), &jsapi.Delivery{StreamSeq: 1})
 		if len(w.wake) != c.wakeUps {
 			t.Errorf("%+v: %d wake-ups", c, len(w.wake))

@@ -7,28 +7,28 @@ import (
 	"vigil/internal/base/jitter"
 	"vigil/internal/base/wait"
 	"vigil/internal/protocol/wire"
+	"vigil/subscriber/internal/position"
 )
 
 // admitLocked passes messages to the queue, as far as the order allows. Only the connection's
 // reader may call it.
-func (r *replay) admitLocked(a arrival, now time.Time) {
+func (r *replay) admitLocked(id position.ID, arrived *wire.Op, now time.Time) {
 	for {
-		op := r.cursor.admitNext(a, r.prefetch.isForeign)
+		op := r.cursor.AdmitNext(id, arrived, now)
 		if op == nil {
 			return
 		}
-		r.cursor.applyEarlyEnds(now)
 		r.sub.collect(op, false)
 		r.blocked = nil
 	}
 }
 
 // offerLocked queues a delivery that the cursor has recorded, or keeps it as an early message.
-func (r *replay) offerLocked(a arrival) {
-	r.admitLocked(a, r.readAt)
-	if r.cursor.unacked.early > 0 {
+func (r *replay) offerLocked(id position.ID, op *wire.Op) {
+	r.admitLocked(id, op, r.readAt)
+	if _, early := r.cursor.Holding(); early > 0 {
 		_, queued, _ := r.sub.queue.size()
-		r.cursor.keepEarly(a, r.sub.opts.maxBytes-queued)
+		r.cursor.KeepEarly(id, op, r.sub.opts.maxBytes-queued)
 		wait.Signal(r.wake)
 	}
 }
@@ -36,21 +36,17 @@ func (r *replay) offerLocked(a arrival) {
 // requestProof requests the state of the consumer while the reader is blocked.
 func (l *readLoop) requestProof() {
 	r := l.replay
-	now := time.Now()
 	r.mu.Lock()
-	isBlocked := r.cursor.unacked.isBlocked() && !r.sub.queue.closed()
-	r.proof.check(isBlocked, max(r.cursor.lastAdmitted.seq, r.cursor.order.othersTo), now)
-	if !isBlocked {
-		r.mu.Unlock()
-		return
-	}
-	isDue, next := r.proof.takeRequest(now)
+	_, early := r.cursor.Holding()
+	isDue, next := r.cursor.TakeProofRequest(early > 0 && r.sub.queue.closed(), time.Now())
 	generation := r.health.generation
 	r.mu.Unlock()
 	if isDue {
 		r.api.RequestState(r.opts.durable, generation)
 	}
-	l.proofTimer.Reset(next)
+	if next > 0 {
+		l.proofTimer.Reset(next)
+	}
 }
 
 // handleProof applies op if it is an answer to requestProof. After an error, that asks again.
@@ -61,31 +57,25 @@ func (r *replay) handleProof(op *wire.Op) {
 	if consumer == nil || r.health.hasEnded {
 		return
 	}
-	r.proof.isAnswered = true
-	r.cursor.handleProof(consumer, requestedAt)
-	r.admitLocked(arrival{}, time.Now())
-	if r.proof.hasLasted(recountAfter, requestedAt) {
-		r.cursor.recount(consumer)
-	}
+	r.cursor.HandleProof(consumer, requestedAt)
+	r.admitLocked(position.ID{}, nil, time.Now())
+	r.cursor.Recount(consumer, requestedAt)
 	wait.Signal(r.wake)
 }
 
-// reportBlocked reports a long wait for a proof, once. If another program reads, each may have
-// messages that the other one waits for.
+// reportBlocked reports a long wait for a proof, once.
 func (r *replay) reportBlocked() (mustStepAside bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.proof.hasLasted(proofOverdueAfter, time.Now()) {
+	isOverdue, seq, isShared := r.cursor.OverdueProof(time.Now())
+	if !isOverdue {
 		r.blocked = nil
+	}
+	if !isOverdue || seq == 0 {
 		return false
 	}
-	if !r.cursor.unacked.isBlocked() {
-		return false
-	}
-	isShared := r.cursor.order.isShared
 	if r.blocked == nil || isShared {
-		err := blockedError(r.opts.durable, r.cursor.unacked.unhandled[0].seq, isShared)
-		r.blocked = &replayError{r.sub.subject, err}
+		r.blocked = &replayError{r.sub.subject, blockedError(r.opts.durable, seq, isShared)}
 		r.emitFailed(r.blocked)
 	}
 	return isShared
@@ -113,5 +103,5 @@ func (r *replay) stepAside(lost <-chan struct{}) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cursor.dropNaks()
+	r.cursor.DropNaks()
 }

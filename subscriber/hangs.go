@@ -41,6 +41,6 @@ func (q *msgQueue) addUnfinished(counts map[work]int64, hasJobTimeout bool) {
 		counts[work{queue: q}] = q.counts.delivered
 	}
 	if q.gate != nil && q.gate.isRetriedAgain {
-		counts[work{queue: q, isRetry: true}] = int64(q.gate.retried.seq)
+		counts[work{queue: q, isRetry: true}] = int64(q.gate.retried.Sequence())
 	}
 }

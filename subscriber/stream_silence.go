@@ -61,7 +61,7 @@ func isClosed(ch <-chan struct{}) bool {
 type consumerWatch struct {
 	reader  *streamReader
 	limit   time.Duration // of a silence, from the check that sees it
-	awaited *int          // the number of requested messages; guarded by reader.mu
+	awaited func() int    // returns the number of requested messages; needs reader.mu
 	timeout silenceTimeout
 }
 
@@ -90,7 +90,7 @@ func (w *consumerWatch) isSilent() bool {
 func (w *consumerWatch) isResting() bool {
 	w.reader.mu.Lock()
 	defer w.reader.mu.Unlock()
-	return *w.awaited == 0 && !w.reader.health.hasEnded
+	return w.awaited() == 0 && !w.reader.health.hasEnded
 }
 
 // takeActive reports whether data from the consumer has arrived since the last call, or none is
@@ -101,5 +101,37 @@ func (w *consumerWatch) takeActive() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wasActive := r.health.takeActive()
-	return wasActive || *w.awaited == 0 || isEnding
+	return wasActive || w.awaited() == 0 || isEnding
 }
+
+// A reader is reported after fruitlessStarts starts and fruitlessTime without progress. That time is
+// longer than an election, and than the delay of each error that names a cause.
+const (
+	fruitlessStarts = 3
+	fruitlessTime   = 20 * time.Second
+)
+
+var errFruitlessStarts = errors.New("the consumer was started again and again, but brings no new " +
+	"message; check the server's log, and the imports and proxies between this program and the stream")
+
+// restartWatch finds a reader that starts its consumer again and again, whatever the cause.
+type restartWatch struct {
+	starts int       // since the last progress
+	since  time.Time // of the first of them
+	err    error     // the report, until the next progress
+}
+
+// countStart reports whether the report is due.
+func (w *restartWatch) countStart(now time.Time) (isDue bool) {
+	if w.starts == 0 {
+		w.since = now
+	}
+	w.starts++
+	return w.err == nil && w.starts >= fruitlessStarts && now.Sub(w.since) >= fruitlessTime
+}
+
+// markProgress is called for a new message, and if the consumer has none or is not asked for any.
+func (w *restartWatch) markProgress() { w.starts, w.err = 0, nil }
+
+// pause begins the count again, because another event has reported that the reader gets nothing.
+func (w *restartWatch) pause() { w.starts = 0 }

@@ -121,7 +121,7 @@ func (r *streamReader) requestForStray(
 	if err != nil {
 		return nil, nil, err
 	}
-	if holes := stream.State.Holes(); stream.Config.DeletesAcked() && 0 < holes && holes <= maxListedHoles {
+	if stream.Config.DeletesAcked() && stream.State.HasFewHoles() {
 		stream, err = source.StreamHoles(r.ctx, caller, r.StreamName())
 		if err != nil {
 			return nil, nil, err

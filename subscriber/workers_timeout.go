@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"vigil/subscriber/internal/position"
 )
 
 // jobTimer applies JobTimeout to the jobs of one handler goroutine. A nil jobTimer never expires.
@@ -11,10 +13,10 @@ type jobTimer struct {
 	// Fixed after construction.
 	workers  *workers
 	limit    time.Duration
-	handedOn chan *unackedMsg // from handOn to stop
+	handedOn chan *position.Overdue // from handOn to stop
 
 	timer     *time.Timer // nil before the first job
-	job       storedID
+	job       position.ID
 	isOverdue atomic.Bool // the handler still runs, and its job was handed on
 }
 
@@ -26,11 +28,11 @@ func newJobTimer(s *Subscription) *jobTimer {
 	return &jobTimer{
 		workers:  s.reader.mode.(*workers),
 		limit:    s.opts.jobTimeout,
-		handedOn: make(chan *unackedMsg, 1),
+		handedOn: make(chan *position.Overdue, 1),
 	}
 }
 
-func (t *jobTimer) start(job storedID) {
+func (t *jobTimer) start(job position.ID) {
 	if t == nil {
 		return
 	}
@@ -43,7 +45,7 @@ func (t *jobTimer) start(job storedID) {
 }
 
 // stop is called when the handler has returned. It returns the job if that was handed on.
-func (t *jobTimer) stop() (overdue *unackedMsg) {
+func (t *jobTimer) stop() (overdue *position.Overdue) {
 	if t == nil {
 		return nil
 	}
@@ -62,15 +64,14 @@ func (t *jobTimer) handOn() {
 	w.reserving.Lock()
 	defer w.reserving.Unlock()
 	w.mu.Lock()
-	job := w.jobs.markOverdue(t.job)
-	subject := job.ackSubject
+	job, subject := w.jobs.MarkOverdue(t.job)
 	w.mu.Unlock()
 	t.isOverdue.Store(true)
 	if w.ctx.Err() == nil { // after Close, the job returns after ack_wait
 		w.sub.queue.addOpenJob()
 		w.answer(subject, ackNak)
 		err := fmt.Errorf("job %d has exceeded its JobTimeout of %v, and is handed on; "+
-			"look for a call that blocks the handler, or raise the timeout", t.job.seq, t.limit)
+			"look for a call that blocks the handler, or raise the timeout", t.job.Sequence(), t.limit)
 		w.client.Emit(Event{Kind: EventStalled, At: time.Now(), Subject: w.sub.subject, Err: err})
 	}
 	t.handedOn <- job
@@ -78,15 +79,10 @@ func (t *jobTimer) handOn() {
 
 // finishLate frees the handler of an overdue job. A success is acked, or a job that always takes too
 // long would never end. A failure gets no second nak: that would take the job from its next handler.
-func (t *jobTimer) finishLate(job *unackedMsg, isDone bool) {
+func (t *jobTimer) finishLate(job *position.Overdue, isDone bool) {
 	w := t.workers
-	subject := ""
 	w.mu.Lock()
-	w.jobs.finishOverdue(job)
-	if isDone {
-		subject = job.ackSubject
-		w.jobs.recordAck(job.storedID, subject, time.Now())
-	}
+	subject := w.jobs.FinishOverdue(job, isDone, time.Now())
 	w.mu.Unlock()
 	w.answer(subject, ackDone)
 }

@@ -73,7 +73,7 @@ func TestDiagnosis(t *testing.T) {
 		{"renamed to the subject", "S", []change{all(holds("b"), rename("b", "a"))}, "healthy"},
 		{"mirror of another subject", "S", []change{mirror("b")}, "stream S stores only b;"},
 		{"mirror of the subject", "S", []change{mirror("a")}, "healthy"},
-		{"filter", "", []change{func(l *Look) { l.Consumer.Config.Filter = "b" }}, RepeatWarning},
+		{"filter", "", []change{func(l *Look) { l.Consumer.Config.Filter = "b" }}, jsapi.RepeatWarning},
 		{"origin silent once", "S", []change{origin(time.Minute)}, "suspect"},
 		{"origin back", "S", []change{origin(time.Minute), origin(time.Second)}, "healthy"},
 		{"origin lost", "S", []change{origin(4 * time.Second), origin(11 * time.Second)}, "its source O"},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/internal/protocol/jsapi"
+	"vigil/subscriber/internal/position"
 )
 
 // This file has the requests that look up a place in a stream. Each is sent only once: a reader must also work with a
@@ -39,27 +40,19 @@ func (s *Source) getMessage(
 	return answer.Message, err
 }
 
-// Start is the place at which a consumer with a start time begins.
-type Start struct {
-	// Seq is the sequence of the first message from that time on, or the next sequence. nats-server may pass messages of
-	// other subjects. It is 0 if the server does not show it.
-	Seq        uint64
-	HasMessage bool // of the subscription's subject, at Seq or later
-}
-
 // StartAt returns the place of a time in the stream, without a download of any message: it creates a consumer with
 // that start, and deletes it. A work queue refuses that consumer.
-func (s *Source) StartAt(ctx context.Context, caller Caller, stream *jsapi.Stream, t time.Time) (Start, error) {
+func (s *Source) StartAt(ctx context.Context, caller Caller, stream *jsapi.Stream, t time.Time) (position.TimePlace, error) {
 	caller.IsOptional, caller.IsQuiet = true, true
 	config := jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverTime, StartTime: new(t.UTC()), InactiveThreshold: lookupInactive}
 	made, err := s.createEphemeral(ctx, caller, stream, config)
 	if err != nil {
-		return Start{}, err
+		return position.TimePlace{}, err
 	}
 	s.Client.conn.MarkOptional(s.Client.apiSubject(jsapi.DeleteConsumer(stream.Config.Name, made.Name)))
 	s.Client.DeleteConsumer(stream.Config.Name, made.Name)
 	if !made.ShowsPosition() {
-		return Start{}, nil
+		return position.TimePlace{}, nil
 	}
-	return Start{Seq: made.Delivered.Stream + 1, HasMessage: made.NumPending > 0}, nil
+	return position.TimePlace{Seq: made.Delivered.Stream + 1, HasMessage: made.NumPending > 0}, nil
 }

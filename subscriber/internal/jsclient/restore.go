@@ -6,6 +6,7 @@ import (
 
 	"vigil/internal/base/wait"
 	"vigil/internal/protocol/jsapi"
+	"vigil/subscriber/internal/position"
 )
 
 const (
@@ -15,46 +16,16 @@ const (
 	emptyPollInterval = 250 * time.Millisecond
 )
 
-// restoreSign is what the states of a stream and its durable consumer show about a restore.
-type restoreSign uint8
-
-const (
-	noRestore      restoreSign = iota
-	showsRestore               // no further look is needed
-	mayGrow                    // a restore would add more old messages
-	mayGetOldFirst             // the stream is empty; a restore would begin with an old message
-)
-
-// signOfRestore judges a stream and its durable consumer, which may be nil. Only a consumer that is missing or ahead
-// makes a reader wait.
-func signOfRestore(stream *jsapi.Stream, consumer *jsapi.Consumer, hasPosition bool) restoreSign {
-	isMissing := consumer == nil
-	isAhead := !isMissing && consumer.IsAheadOf(stream)
-	// Such a reader finds its place again after any wait. But an interest stream drops messages without a consumer.
-	canWait := hasPosition && stream.Config.Retention != jsapi.Interest
-	// A cluster lists the consumers of a backup only at the end. One that is created before with such a name may never answer.
-	isClustered := stream.Cluster.Name != ""
-	switch {
-	case isAhead && consumer.IsInRestoreOf(stream) && (stream.EndsWithOlderMessage() || stream.MayAwaitRestore() && canWait):
-		return showsRestore
-	case stream.MayBeInRestore() && (isAhead || isMissing && (hasPosition || isClustered)):
-		return mayGrow
-	case stream.MayAwaitRestore() && (isAhead || isMissing && canWait):
-		return mayGetOldFirst
-	}
-	return noRestore
-}
-
 // checkRestore returns ErrInRestore if a restore still fills the stream, and the reader must wait for it.
 func (s *Source) checkRestore(
 	ctx context.Context, caller Caller, stream *jsapi.Stream, consumer *jsapi.Consumer,
 ) (hasWaited bool, err error) {
-	switch signOfRestore(stream, consumer, s.Client.host.HasPosition()) {
-	case showsRestore:
+	switch position.SignOfRestore(stream, consumer, s.Client.host.HasPosition()) {
+	case position.ShowsRestore:
 		return false, ErrInRestore
-	case mayGrow:
+	case position.MayGrow:
 		return true, s.watchGrowth(ctx, caller, stream)
-	case mayGetOldFirst:
+	case position.MayGetOldFirst:
 		return true, s.watchEmpty(ctx, caller, stream)
 	}
 	return false, nil

@@ -1,0 +1,116 @@
+package position
+
+import (
+	"errors"
+	"time"
+
+	"vigil/internal/protocol/jsapi"
+)
+
+// Inquiry collects the evidence of one start. It shares no memory with its Identity, so Run needs no lock.
+type Inquiry struct {
+	// From before the first request.
+	end          knownEnd
+	state        state
+	nextDelivery uint64 // of a Cursor
+
+	// From the plan.
+	stream           *jsapi.Stream
+	consumer         *jsapi.Consumer // the durable one, or nil
+	isNew            bool            // the stream looks like another one
+	isConsumerBehind bool            // it has forgotten deliveries
+	hasKeptRunning   bool            // only the network has probably failed since the last start
+	isDue            bool
+	isTrusted        bool // the state of the stream is enough, so a slow link need not carry a message twice
+
+	verdict  endVerdict
+	deletion deletion
+}
+
+// Evidence makes the requests of an Inquiry. A result is zero if the stream has no such message.
+type Evidence interface {
+	Message(seq uint64) (jsapi.Message, error)
+	FirstMessageFrom(time.Time) (jsapi.Message, error)
+	// PlaceOf finds a time without a download.
+	PlaceOf(time.Time) (TimePlace, error)
+	// MayGet reports whether an answer with a message of this size is harmless.
+	MayGet(size uint64) bool
+	// HasLostAnswer reports whether the connection was lost during the last call of Message. After a lost end, a large
+	// message may have that sequence.
+	HasLostAnswer() bool
+}
+
+// ErrRefused is the error of an Evidence for a request that the login may not make.
+var ErrRefused = errors.New("the login lacks the permission")
+
+// TimePlace is the place at which a consumer with a start time begins.
+type TimePlace struct {
+	// Seq is the sequence of the first message from that time on, or the next sequence. nats-server may pass messages of
+	// other subjects. It is 0 if the server does not show it.
+	Seq        uint64
+	HasMessage bool // of the subscription's subject, at Seq or later
+}
+
+// Run finds out what has become of the known end. After an error, the verdict so far stays valid.
+func (q *Inquiry) Run(ask Evidence) error {
+	if !q.isDue {
+		return nil
+	}
+	s := q.stream
+	q.verdict = q.end.judgeState(s)
+	if q.verdict.kind == endUnknown && q.isTrusted && q.state != awaited {
+		q.verdict.kind = endKept
+	}
+	err := q.askForMessages(ask)
+	switch {
+	case err != nil && !errors.Is(err, ErrRefused), !q.verdict.lacksPlace():
+		return err
+	case s.State.Messages > 0 && unixNano(s.State.FirstTime) > q.end.newAfter():
+		q.verdict = q.end.judgeNext(q.verdict, ID{s.State.FirstSeq, s.State.FirstTime.UnixNano()}, s)
+		return nil
+	case s.Config.DeletesAcked() || !s.FindsTimes():
+		return nil
+	}
+	return q.askByTime(ask)
+}
+
+// askForMessages requests the known message, and the first one that was stored after it, as far as they are small.
+func (q *Inquiry) askForMessages(ask Evidence) error {
+	end, s := &q.end, q.stream
+	areAllSmall := ask.MayGet(s.State.Bytes)
+	isKnownSmall := areAllSmall || ask.MayGet(end.maxSize) && !ask.HasLostAnswer()
+	if q.verdict.kind == endUnknown && end.stored > 0 && isKnownSmall {
+		same, err := ask.Message(end.seq)
+		if err != nil {
+			return err
+		}
+		if same.Seq > 0 {
+			q.verdict = end.judgeSame(same.Time.UnixNano(), &s.State)
+		}
+	}
+	if !q.verdict.lacksPlace() || !areAllSmall {
+		return nil
+	}
+	next, err := ask.FirstMessageFrom(time.Unix(0, end.newAfter()+1))
+	if err == nil {
+		q.verdict = end.judgeNext(q.verdict, ID{next.Seq, next.Time.UnixNano()}, s)
+	}
+	return err
+}
+
+// askByTime finds the same two places, but learns only their sequences.
+func (q *Inquiry) askByTime(ask Evidence) error {
+	next, err := ask.PlaceOf(time.Unix(0, q.end.newAfter()+1))
+	if err != nil {
+		return err
+	}
+	q.verdict = q.end.judgeStart(q.verdict, next, q.stream)
+	if q.verdict.kind != endRemoved || q.stream.IsReplicated() && q.state != doubted { // with replicas, that is proof enough
+		return nil
+	}
+	same, err := ask.PlaceOf(time.Unix(0, q.end.stored))
+	if 0 < same.Seq && same.Seq <= q.end.seq {
+		q.verdict.kind = endKept
+	}
+	return err
+}
