@@ -50,7 +50,7 @@ func TestConsumerAheadAfterARestore(t *testing.T) {
 		"unknown server": {func(_ *Server, s *Stream) { s.api = nil }, "keep the consumer"},
 		"older server":   {func(_ *Server, s *Stream) { s.api.Level = 2 }, "consumer rm"},
 		"mirror":         {func(_ *Server, s *Stream) { s.Config.Mirror = new(origin) }, "consumer rm"},
-		"used consumer":  {func(_ *Server, s *Stream) { s.Consumers[0].Delivered.Time = s.Created }, "consumer rm"},
+		"used consumer":  {func(_ *Server, s *Stream) { s.Consumers[0].Delivered.Active = s.Created }, "consumer rm"},
 		"a day later":    {func(at *Server, _ *Stream) { at.Now = at.Now.Add(24 * time.Hour) }, "consumer rm"},
 	} {
 		snapshot := withStreams(t, `[{"name":"S","created":"2026-01-02T03:00:00Z","config":{"subjects":["pos.>"]},

@@ -113,7 +113,7 @@ func (h holder) hasSubject(consumers map[string]reportedConsumer) bool {
 		return true
 	}
 	for _, c := range consumers {
-		provesSubject := c.names(h.subject) && (c.Pending > 0 || !c.Delivered.Time.IsZero())
+		provesSubject := c.names(h.subject) && (c.Pending > 0 || !c.Delivered.Active.IsZero())
 		if c.reads(h.subject) && (h.path == renamed || provesSubject) {
 			return true
 		}

@@ -26,12 +26,12 @@ func (c *Consumer) isEphemeralWithoutAcks() bool {
 
 // isOrderedPull reports whether the consumer has the settings of nats.go's jetstream.OrderedConsumer.
 func (c *Consumer) isOrderedPull() bool {
-	return c.isEphemeralWithoutAcks() && c.Config.Deliver == "" && c.Config.IsInMemory
+	return c.isEphemeralWithoutAcks() && c.Config.DeliverSubject == "" && c.Config.Memory
 }
 
 // isLeftOver reports whether this is an ordered consumer whose reader may have replaced it.
 func (c reportedConsumer) isLeftOver(previous *Consumer) bool {
-	if c.Config.Deliver != "" {
+	if c.Config.DeliverSubject != "" {
 		return c.isEphemeralWithoutAcks() && c.Config.MaxDeliver == 1 && !c.Bound
 	}
 	return c.hasSuccessor && !c.hasProgressed(previous)
@@ -53,9 +53,9 @@ func (d *diagnosis) markReplaced(consumers map[string]reportedConsumer) map[stri
 		}
 	}
 	earliestSuccessor := func(c reportedConsumer) time.Time {
-		run := max(c.Delivered.Time.Sub(c.Created), 0)
+		run := max(c.Delivered.Active.Sub(c.Created), 0)
 		// Programs that start together do not replace each other.
-		return moment.Max(c.Created.Add(run/10), c.Delivered.Time.Add(-maxDeployOverlap))
+		return moment.Max(c.Created.Add(run/10), c.Delivered.Active.Add(-maxDeployOverlap))
 	}
 	for filters, candidates := range idle {
 		slices.SortFunc(candidates, func(a, b reportedConsumer) int {

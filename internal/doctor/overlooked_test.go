@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/protocol/jsapi"
 )
 
 var checkTime = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
@@ -19,12 +21,13 @@ func TestUnackedBacklog(t *testing.T) {
 	}{
 		"no reader":    {ackWait: time.Second, want: Warning, hasFinding: true},
 		"long job":     {ackWait: time.Second, received: 1, hasFinding: true},
-		"dead Durable": {ackWait: durableAckWait, received: 1, want: Warning, hasFinding: true},
+		"dead Durable": {ackWait: jsapi.DurableAckWait, received: 1, want: Warning, hasFinding: true},
 		"in time":      {ackWait: time.Hour},
 		"backoff":      {ackWait: time.Second, backoff: []time.Duration{time.Second, time.Hour}},
 	} {
-		c := Consumer{Name: "billing", Unacked: 3, Delivered: Position{Time: checkTime.Add(-time.Minute)}}
-		c.Config.AckWait, c.Config.Backoff, c.Config.MaxUnacked = tc.ackWait, tc.backoff, durableMaxUnacked
+		c := Consumer{Name: "billing", Unacked: 3, Delivered: jsapi.Position{Active: checkTime.Add(-time.Minute)}}
+		c.Config.AckWait, c.Config.Backoff, c.Config.MaxAckPending = tc.ackWait, tc.backoff, jsapi.MaxPrefetch
+		c.Config.Filter = "jobs"
 		stream := Stream{Account: globalAccount, Consumers: []Consumer{c}}
 		stream.Config.Name, stream.Config.Subjects = "JOBS", []string{"jobs"}
 		s := SnapshotOf(Server{Now: checkTime, Clients: []Client{{OutMsgs: tc.received}}, Streams: []Stream{stream}})

@@ -17,7 +17,7 @@ func TestRemediesKeepTheOrderOfDurable(t *testing.T) {
 		"add some":              `"num_ack_pending":2,"delivered":{"last_active":"2026-01-02T03:04:03Z"}`,
 	} {
 		for ackWait, isAdvised := range map[string]bool{"5000000000": false, "30000000000": true} {
-			s := withConsumers(t, "", `{"name":"c","num_pending":5,`+state+`,"config":{"max_ack_pending":256,"ack_wait":`+ackWait+`}}`)
+			s := withConsumers(t, "", `{"name":"c","num_pending":5,`+state+`,"config":{"filter_subject":"pos.v1","max_ack_pending":256,"ack_wait":`+ackWait+`}}`)
 			r := Diagnose("pos.v1", "", s, nil)
 			if text := r.Text(); !strings.Contains(text, "consumer c of") || strings.Contains(text, option) != isAdvised {
 				t.Errorf("%s, with ack_wait %s:\n%s", option, ackWait, text)

@@ -18,9 +18,15 @@ type apiState struct {
 // isInRestore reports whether a restore has added the consumer, but not yet the messages up to its position. The rule is
 // that of Vigil's readers. It also applies to replicas here, because jsz shows the consumers at the server that restores.
 func (c reportedConsumer) isInRestore() bool {
-	if c.lastSequence == nil {
-		return false
-	}
+	return c.lastSequence != nil && c.forRules().IsInRestoreOf(c.streamForRules())
+}
+
+// forRules and streamForRules return the fields that the rules of package jsapi need.
+func (c *Consumer) forRules() *jsapi.Consumer {
+	return &jsapi.Consumer{Created: c.Created, Delivered: c.Delivered}
+}
+
+func (c reportedConsumer) streamForRules() *jsapi.Stream {
 	s := c.stream
 	level := math.MaxInt32 // an unknown server may be one that shows a restore
 	if s.api != nil {
@@ -35,15 +41,11 @@ func (c reportedConsumer) isInRestore() bool {
 	if s.Config.Mirror != nil {
 		stream.Config.Mirror = new(jsapi.Source)
 	}
-	consumer := jsapi.Consumer{
-		Created:   c.Created,
-		Delivered: jsapi.Position{Consumer: c.Delivered.Deliveries, Stream: c.Delivered.Sequence, Active: c.Delivered.Time},
-	}
-	return consumer.IsInRestoreOf(&stream)
+	return &stream
 }
 
 func (c reportedConsumer) restoreFinding() Finding {
 	return Finding{Level: Warning, Remedy: "wait until the restore has ended; keep the consumer, because it has its reader's position",
 		Text: fmt.Sprintf("seems to wait for a restore from a backup: its position is sequence %d, and the stream has reached %d",
-			c.Delivered.Sequence, *c.lastSequence)}
+			c.Delivered.Stream, *c.lastSequence)}
 }

@@ -70,7 +70,7 @@ func (s search) firstSubjects(c *Client) (first []Subject, more int) {
 	var matching, others, inboxes []Subject
 	isDelivery := make(map[string]bool)
 	for _, r := range c.reads {
-		entry := Subject{Subject: r.consumer.Config.Deliver, Stream: r.stream.name(), Consumer: r.consumer.Name}
+		entry := Subject{Subject: r.consumer.Config.DeliverSubject, Stream: r.stream.name(), Consumer: r.consumer.Name}
 		isDelivery[entry.Subject] = true
 		if s.text != "" && s.matchesReading(r) {
 			matching = append(matching, entry)

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
+	"math"
 	"time"
 
 	"vigil/internal/overdue"
@@ -47,13 +47,6 @@ func (a api) callOnce(ctx context.Context, subject string, request, response any
 	return a.exchange(ctx, subject, request, response, false)
 }
 
-// result is the result of one attempt.
-type result struct {
-	attempt int
-	answer  *publisher.Msg
-	err     error
-}
-
 // exchange does the work of call and callOnce. Its timeouts do not end while an answer is arriving.
 func (a api) exchange(ctx context.Context, subject string, request, response any, repeat bool) (err error) {
 	var data []byte
@@ -65,56 +58,30 @@ func (a api) exchange(ctx context.Context, subject string, request, response any
 	if response == nil {
 		response = &struct{}{}
 	}
-	var attempts sync.WaitGroup
-	defer attempts.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	timedOut := make(chan struct{})
-	defer overdue.AfterFunc(a.conn, a.timeout, func() { close(timedOut) })()
-
-	results := make(chan result)
-	send := func(attempt int) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer overdue.AfterFunc(a.conn, a.timeout, func() { cancel(context.DeadlineExceeded) })()
+	var answeredAt time.Time
+	attempts := overdue.Request{Conn: a.conn, Silence: attemptTimeout, Pause: retryInterval}
+	if !repeat {
+		attempts.Silence = math.MaxInt64
+	}
+	attempts.Send = func(ctx context.Context) ([]byte, error) {
 		answer, err := a.conn.Request(ctx, a.prefix+subject, data)
-		select {
-		case results <- result{attempt, answer, err}:
-		case <-ctx.Done():
+		if err != nil {
+			return nil, err
 		}
+		return answer.Data, nil
 	}
-	// await returns again == true if attempt is overdue, or was refused for now.
-	await := func(attempt int) (again bool, err error) {
-		isOverdue := make(chan struct{})
-		if repeat {
-			defer overdue.AfterFunc(a.conn, attemptTimeout, func() { close(isOverdue) })()
+	attempts.IsFinal = func(answer []byte, sendErr error) bool {
+		if err, answeredAt = sendErr, time.Now(); err == nil {
+			err = jsapi.Decode(answer, response)
 		}
-		for {
-			select {
-			case r := <-results:
-				if r.err == nil {
-					r.err = jsapi.Decode(r.answer.Data, response)
-				}
-				if r.attempt == attempt || !temporary(r.err) {
-					return repeat && temporary(r.err), r.err
-				}
-			case <-isOverdue:
-				return true, context.DeadlineExceeded
-			case <-timedOut:
-				return false, context.DeadlineExceeded
-			case <-ctx.Done():
-				return false, ctx.Err()
-			}
-		}
+		return !repeat || !temporary(err)
 	}
-	for attempt, again := 0, true; again; attempt++ {
-		attempts.Go(func() { send(attempt) }) // ends with ctx; exchange waits for it
-		if again, err = await(attempt); again {
-			select {
-			case <-time.After(retryInterval):
-			case <-timedOut:
-				again = false
-			case <-ctx.Done():
-				again = false
-			}
-		}
+	_, ended := attempts.Repeat(ctx)
+	if isRefused := errors.Is(ended, context.DeadlineExceeded) && time.Since(answeredAt) < attemptTimeout; ended != nil && !isRefused {
+		err = ended
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %s: %w", a.name, subject, err)

@@ -341,9 +341,6 @@ func (q *Inquiry) proveSkipping(hasOtherRead bool) deletion {
 	return noProof
 }
 
-// reportAheadAfter is how long a stream's leader may take to reach the position of a consumer.
-const reportAheadAfter = 30 * time.Second
-
 // aheadWatch has a consumer that seems ahead of its replicated stream. The reader continues meanwhile.
 type aheadWatch struct {
 	consumer *jsapi.Consumer // its state when it first seemed ahead, or nil
@@ -373,7 +370,7 @@ func (i *Identity) CheckAhead(s *jsapi.Stream, now time.Time) error {
 	switch w := &i.ahead; {
 	case w.consumer == nil || !w.consumer.SeemsAheadOf(s):
 		*w = aheadWatch{}
-	case w.err == nil && now.Sub(w.since) >= reportAheadAfter:
+	case w.err == nil && w.consumer.StaysAheadOf(s, now.Sub(w.since)):
 		w.err = refuseAhead(w.consumer, s)
 		return w.err
 	}

@@ -110,14 +110,22 @@ func (l *lookup) addHeldSubjects(ctx context.Context, err error, typed string) e
 		return err
 	}
 	pub, shareErr := l.publisher()
-	if shareErr != nil || client.OfPublisher(pub).JetStreamMayBeFar(l.domain) {
-		return err // a long list would close the leaf connection
+	if shareErr != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	list, listErr := pub.Request(ctx, l.domain.Address(jsapi.StreamList), nil) // only once: an answer that is too large does harm
-	if listErr != nil {
-		return err
+	list := askAPI(ctx, pub, l.domain).ListForHint(client.OfPublisher(pub).JetStreamMayBeFar(l.domain))
+	return fmt.Errorf("%w%s", err, jsapi.SubjectsHint(list, typed))
+}
+
+// askAPI returns a function that sends each request once. The empty domain is that of pub.
+func askAPI(ctx context.Context, pub *publisher.Publisher, domain jsapi.Domain) jsapi.Ask {
+	return func(subject string, body []byte) ([]byte, error) {
+		reply, err := pub.Request(ctx, domain.Address(subject), body)
+		if err != nil {
+			return nil, err
+		}
+		return reply.Data, nil
 	}
-	return fmt.Errorf("%w%s", err, jsapi.SubjectsHint(list.Data, typed))
 }

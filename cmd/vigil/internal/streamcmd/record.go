@@ -4,6 +4,7 @@ package streamcmd
 
 import (
 	"cmp"
+	"time"
 
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/protocol/jsapi"
@@ -71,19 +72,19 @@ type consumerRecord struct {
 
 // aheadOf returns the number of sequences by which the position of c is after the end of s.
 func aheadOf(s streamInfo, c jsapi.Consumer) uint64 {
-	return max(c.Delivered.Stream, s.State.LastSeq) - s.State.LastSeq
+	now := cmp.Or(s.forReaders.Timestamp, time.Now()) // nats-server 2.9 does not send its time
+	if !c.StaysAheadOf(&s.forReaders, now.Sub(c.Delivered.Active)) {
+		return 0
+	}
+	return c.Delivered.Stream - s.forReaders.State.LastSeq
 }
 
 func consumerRecordOf(stream streamInfo, c jsapi.Consumer) consumerRecord {
-	subjects := c.Config.Filters
-	if len(subjects) == 0 {
-		subjects = []string{cmp.Or(c.Config.Filter, ">")}
-	}
 	r := consumerRecord{
 		Type:        "consumer",
 		Stream:      stream.Config.Name,
 		Name:        c.Name,
-		Subjects:    subjects,
+		Subjects:    c.Config.AllFilters(),
 		Behind:      c.NumPending + uint64(c.Unacked),
 		Unread:      c.NumPending,
 		Unacked:     c.Unacked,

@@ -142,13 +142,23 @@ func TestSignsOfAnElection(t *testing.T) {
 
 func TestConsumerAheadOfItsStream(t *testing.T) {
 	stream := named("S")[0]
-	stream.State.LastSeq = 3
+	stream.forReaders.State.LastSeq = 3
 	consumers := []jsapi.Consumer{{Name: "a", Delivered: jsapi.Position{Stream: 10}}, {Name: "b", Delivered: jsapi.Position{Stream: 2}, NumPending: 1}}
 	for asJSON, want := range map[bool]string{false: "a ahead by 7 0 0 > b 1 1 0 >", true: `"ahead":7}`} {
 		var out strings.Builder
 		err := printer{&out, asJSON}.consumers(stream, consumers)
 		if text := strings.Join(strings.Fields(out.String()), " "); err != nil || !strings.Contains(text, want) {
 			t.Errorf("printed %q, error %v", text, err)
+		}
+	}
+}
+
+func TestLeaderMayWriteLaterThanAConsumerDelivers(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	stream := streamInfo{forReaders: jsapi.Stream{Timestamp: now, Config: jsapi.StreamConfig{Replicas: 3}}}
+	for idle, want := range map[time.Duration]uint64{time.Second: 0, time.Minute: 7} {
+		if got := aheadOf(stream, jsapi.Consumer{Delivered: jsapi.Position{Stream: 7, Active: now.Add(-idle)}}); got != want {
+			t.Errorf("%v after the last delivery: ahead by %d, want %d", idle, got, want)
 		}
 	}
 }
