@@ -3,9 +3,6 @@ package streamcmd
 //vigil:pure
 
 import (
-	"cmp"
-	"time"
-
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/protocol/jsapi"
 )
@@ -72,8 +69,11 @@ type consumerRecord struct {
 
 // aheadOf returns the number of sequences by which the position of c is after the end of s.
 func aheadOf(s streamInfo, c jsapi.Consumer) uint64 {
-	now := cmp.Or(s.forReaders.Timestamp, time.Now()) // nats-server 2.9 does not send its time
-	if !c.StaysAheadOf(&s.forReaders, now.Sub(c.Delivered.Active)) {
+	idle := s.forReaders.Timestamp.Sub(c.Delivered.Active)
+	if s.forReaders.Timestamp.IsZero() { // nats-server 2.9
+		idle = jsapi.MaxWriteDelay
+	}
+	if !c.StaysAheadOf(&s.forReaders, idle) {
 		return 0
 	}
 	return c.Delivered.Stream - s.forReaders.State.LastSeq
