@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/internal/protocol/wire"
 	"vigil/internal/testkit/memnet"
 )
@@ -24,7 +25,7 @@ func TestParticipantOutlastsItsQueue(t *testing.T) {
 		defer slow.Close()
 		defer publisher.Close()
 		slow.client.Out.DropAbove(1500, func(int64) {})
-		send := func(ops string, from interface{ Send([]byte) error }) {
+		send := func(ops string, from service.Account) {
 			if err := from.Send([]byte(ops)); err != nil {
 				t.Fatal(err)
 			}

@@ -3,14 +3,15 @@ package delivery
 import (
 	"strings"
 
+	"vigil/broker/internal/service"
 	"vigil/internal/protocol/wire"
 )
 
 // publishForParticipant delivers a message of a participant. A participant sends
 // "MSG <subject> <to> …", where <to> is a subject in place of the sid. The message goes to the
 // subscribers of <to>, but they receive it with <subject>. So a stream can send a message that was
-// published to orders.new to a consumer's inbox.
-func (p *publisher) publishForParticipant(op *wire.Op) {
+// published to orders.new to a consumer's inbox. If lent is not nil, op has a gap in place of that payload.
+func (p *publisher) publishForParticipant(op *wire.Op, lent []byte) {
 	var r *route
 	if isAnswer := op.Reply == nil && string(op.Subject) == string(op.SID); isAnswer {
 		r = p.lookupAnswer(op.SID)
@@ -21,28 +22,44 @@ func (p *publisher) publishForParticipant(op *wire.Op) {
 	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
 	// Without one, deliver builds the MSG from op, with <subject>.
 	op.Tail = nil
-	p.isInPlace = r.single && len(op.Content) >= minInPlace
+	switch payload := op.Payload(); {
+	case len(payload) < service.MinLoan || !r.single || !takesInPlace(r.plain[0].stage.to, op):
+		copy(payload, lent)
+	case lent != nil:
+		p.beginInPlace(op, lent)
+	default:
+		p.beginInPlace(op, payload)
+	}
 	p.deliverAll(r, op, trustOfParticipant(op), p.client)
-	p.isInPlace = false
+	p.isInPlace, op.Arg = false, nil
 }
 
-// minInPlace is the size from which a write for one message costs less than its copy into a stage, in bytes.
-const minInPlace = 64 << 10
-
-// canSendInPlace reports whether a client takes the content of op unchanged, and its dirty stage s can be written at once.
-// A reaction to that write could overtake the output in any other stage.
-func (p *publisher) canSendInPlace(s *stage, op *wire.Op) bool {
-	isOnlyOutput := len(p.dirty) == 1 && p.dirty[0] == s && s.runs == nil
-	return isOnlyOutput && s.to.kind == KindClient && (op.HeaderLen == 0 || s.to.headers.Load())
+// PublishLent is like Handle for a participant's message, whose payload is a [service.Loan].
+func (e *Endpoint) PublishLent(op *wire.Op, payload []byte) {
+	e.publish.publishForParticipant(op, payload)
 }
 
-// sendInPlace stages only the line of a message, and sends the stage together with the content.
+// takesInPlace reports whether a client gets the content of op unchanged.
+func takesInPlace(to *Endpoint, op *wire.Op) bool {
+	return to.kind == KindClient && (op.HeaderLen == 0 || to.headers.Load())
+}
+
+// beginInPlace makes deliver call sendInPlace. All staged output goes first: a reaction to the message could overtake it,
+// and appendNext would copy the message into it.
+func (p *publisher) beginInPlace(op *wire.Op, payload []byte) {
+	if len(p.dirty) > 0 {
+		p.flush()
+	}
+	p.isInPlace, op.Arg = true, payload // a message has no other use for Arg
+}
+
+// sendInPlace stages only the line and the header of a message, and sends the stage together with the payload.
 func (p *publisher) sendInPlace(t *target, op *wire.Op) {
-	line, s := *op, t.stage
-	line.Content = nil
-	p.reserve(s, t.maxSize(&line))
-	s.buf = wire.AppendMsg(s.buf, &line, t.sub.SID(), true)
-	p.flushWithBody(op.Content)
+	head, s := *op, t.stage
+	head.Content = op.Header()
+	p.reserve(s, t.maxSize(&head))
+	s.buf = wire.AppendMsg(s.buf, &head, t.sub.SID(), true)
+	p.flushWithBody(op.Arg)
 }
 
 // streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it

@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/internal/service"
 	"vigil/internal/protocol/wire"
 )
 
 // A large message of a participant keeps its bytes and its place, for clients with and without headers.
 func TestLargeMessageOfParticipant(t *testing.T) {
 	const header = "NATS/1.0\r\nA: b\r\n\r\n"
-	payload := strings.Repeat("x", minInPlace)
+	payload := strings.Repeat("x", service.MinLoan)
 	small := func(sid string) string { return "MSG a " + sid + " 2\r\nhi\r\n" }
 	plain := func(sid string) string { return fmt.Sprintf("MSG a %s ack %d\r\n%s\r\n", sid, len(payload), payload) }
 	withHeader := func(sid string) string {

@@ -3,6 +3,7 @@ package outbox
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -29,7 +30,7 @@ func TestSendWithBody(t *testing.T) {
 			head, body := mem.Get(sizes.head)[:sizes.head], make([]byte, sizes.body)
 			_, _ = random.Read(head)
 			_, _ = random.Read(body)
-			want = append(append(want, head...), body...)
+			want = slices.Concat(want, head, body, lineEnd)
 			q.SendWithBody(head, body, q.TakeTicket())
 			q.Flush()
 			clear(body)

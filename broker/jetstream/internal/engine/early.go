@@ -72,6 +72,7 @@ type outputMark struct {
 }
 
 func (x *earlyOutput) mark() outputMark {
+	x.out.FillGaps() // a delivery can cause a publish
 	x.holdUnclassified()
 	return outputMark{len(x.out.Data), x.copies}
 }
@@ -184,10 +185,13 @@ func (x *earlyOutput) turnOf(m outputMark, s *stream, c *streamConsumer, commit 
 
 // place moves the output since m to the buffer of its turn. If that output waits, place returns the followers of its job.
 func (x *earlyOutput) place(m outputMark, t turn) (f *followers) {
+	if t != atOnce {
+		x.out.FillGaps()
+	}
 	switch {
 	case len(x.out.Data) == m.offset:
 	case t == atOnce:
-		output.MoveEnd(&x.out.Data, m.offset, &x.out.Early)
+		x.out.MoveToEarly(m.offset)
 	case t == afterJob && x.jobs.Committing:
 		output.MoveEnd(&x.out.Data, m.offset, &x.out.Soon)
 		f = &x.running
