@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,7 +59,7 @@ func (a api) exchange(ctx context.Context, subject string, request, response any
 	if response == nil {
 		response = &struct{}{}
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer overdue.AfterFunc(a.conn, a.timeout, func() { cancel(context.DeadlineExceeded) })()
 	var answeredAt time.Time
@@ -79,9 +80,9 @@ func (a api) exchange(ctx context.Context, subject string, request, response any
 		}
 		return !repeat || !temporary(err)
 	}
-	_, ended := attempts.Repeat(ctx)
+	_, ended := attempts.Repeat(limited)
 	if isRefused := errors.Is(ended, context.DeadlineExceeded) && time.Since(answeredAt) < attemptTimeout; ended != nil && !isRefused {
-		err = ended
+		err = cmp.Or(ctx.Err(), ended)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %s: %w", a.name, subject, err)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/connection"
+	"vigil/internal/overdue"
 	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -61,4 +63,33 @@ func TestCallWaitsForSlowServers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// refusesAndReconnects refuses the first request, and has no connection for the next second.
+type refusesAndReconnects struct {
+	overdue.Conn
+	backAt time.Time
+}
+
+func (c *refusesAndReconnects) Status() connection.Status {
+	return connection.Status{State: connection.StateReconnecting}
+}
+
+func (c *refusesAndReconnects) Request(context.Context, string, []byte) (*publisher.Msg, error) {
+	if c.backAt.IsZero() {
+		c.backAt = time.Now().Add(time.Second)
+		return &publisher.Msg{Data: []byte(`{"error":{"code":503,"err_code":10008}}`)}, nil
+	}
+	time.Sleep(time.Until(c.backAt))
+	return &publisher.Msg{Data: []byte(`{}`)}, nil
+}
+
+func TestCallKeepsARequestOpenDuringAReconnect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn := new(refusesAndReconnects)
+		testenv.Must(t, api{conn: conn, timeout: time.Minute}.call(t.Context(), "INFO", nil, nil))
+		if late := time.Since(conn.backAt); late > 0 {
+			t.Errorf("the answer came %v after the reconnect", late)
+		}
+	})
 }

@@ -30,8 +30,9 @@ func (r Request) Repeat(ctx context.Context) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan result)
-	for number := 0; ctx.Err() == nil; number++ {
-		if number == 0 || r.Conn.Status().State != connection.StateReconnecting { // copies would only pile up
+	for number, open := 0, 0; ctx.Err() == nil; number++ {
+		if open == 0 || r.Conn.Status().State != connection.StateReconnecting { // copies would only pile up
+			open++
 			copies.Go(func() {
 				answer, err := r.Send(ctx)
 				select {
@@ -51,7 +52,8 @@ func (r Request) Repeat(ctx context.Context) ([]byte, error) {
 					endWait()
 					return got.answer, got.err
 				}
-				if got.number == number {
+				open--
+				if got.number == number || open == 0 {
 					time.AfterFunc(r.Pause, endWait)
 				}
 			}

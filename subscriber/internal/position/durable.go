@@ -98,8 +98,8 @@ func (c *Cursor) release(keep int) {
 	c.setAdmitted(c.lastAdmitted) // a new consumer must not start after a missing message
 }
 
-// ReleasePrefetched releases all messages after the current one and its followers. If some were in the queue, that must
-// keep only the message current.
+// ReleasePrefetched releases all messages after the current one and its followers. If wereQueued is true, the caller
+// must remove all messages but current from the queue.
 func (c *Cursor) ReleasePrefetched() (current ID, wereQueued bool) {
 	c.releaseEarly()
 	begun := 1 + c.unacked.followers
@@ -181,7 +181,7 @@ func (c *Cursor) RepeatAcks(subjects []string) {
 	c.unacked.toAck = append(c.unacked.toAck, subjects...)
 }
 
-// TakeAcks returns those, and the acks of handled messages that were delivered again.
+// TakeAcks returns the acks of RepeatAcks, and those of handled messages that were delivered again.
 func (c *Cursor) TakeAcks() (subjects []string) {
 	subjects, c.unacked.toAck = c.unacked.toAck, nil
 	return subjects

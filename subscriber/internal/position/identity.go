@@ -23,6 +23,8 @@ const (
 type Identity struct {
 	state state
 	end   knownEnd // deliveries move it only while no question is open
+	// wasDoubted only counts in the state awaited. It is set if that has followed doubted, so the next start trusts nothing.
+	wasDoubted bool
 	// hasBreak is set from a sign that the sequences may not continue until the ledger has recorded it.
 	hasBreak bool
 	// needsRestart is set from a finding that only a start can settle until the next consumer has started.
@@ -62,6 +64,8 @@ func (i *Identity) allowsNoneMissed() bool {
 
 func (i *Identity) hasOpenQuestion() bool { return i.state >= awaited }
 
+func (i *Identity) isDoubted() bool { return i.state == doubted || i.state == awaited && i.wasDoubted }
+
 func (i *Identity) hasPosition() bool { return !i.created.IsZero() }
 
 // addBreak records that the stream's sequences may not continue from the reader's position.
@@ -94,7 +98,9 @@ func (i *Identity) isNew(s *jsapi.Stream, at place) bool {
 }
 
 // BeginStart is called before the request for the stream. A later known end may be newer than the answer.
-func (i *Identity) BeginStart() *Inquiry { return &Inquiry{end: i.end, state: i.state} }
+func (i *Identity) BeginStart() *Inquiry {
+	return &Inquiry{end: i.end, isAwaited: i.state == awaited, isDoubted: i.isDoubted()}
+}
 
 // plan records the answers of a start. If the stream looks new, only a consumer that has kept an old position needs
 // the check: the stream may be the old one, whose limits have removed all old messages.
@@ -111,9 +117,9 @@ func (i *Identity) plan(q *Inquiry, s *jsapi.Stream, c *jsapi.Consumer, conn Con
 }
 
 // needsCheck reports whether a Cursor with a position in s must request evidence. Mostly, a new consumer without acks
-// brings it at no cost, because it repeats our last message.
+// repeats our last message, which is a proof at no cost.
 func (i *Identity) needsCheck(s *jsapi.Stream, repeatsLast bool) bool {
-	return !repeatsLast || i.state == doubted || s.State.Holes() > 0 || s.State.LastSeq < i.end.seq
+	return !repeatsLast || i.isDoubted() || s.State.Holes() > 0 || s.State.LastSeq < i.end.seq
 }
 
 // begin is the first transition of each start.
@@ -136,24 +142,25 @@ const (
 )
 
 // conclude applies the verdict of a Cursor's start. stays is the durable consumer that was not deleted, or nil.
-// skipsLast means that the new consumer cannot confirm the stream.
-func (i *Identity) conclude(q *Inquiry, stays *jsapi.Consumer, skipsLast bool) (a action) {
+// cannotConfirm means that the new consumer will not repeat our last message.
+func (i *Identity) conclude(q *Inquiry, stays *jsapi.Consumer, cannotConfirm bool) (a action) {
 	s := q.stream
 	i.begin()
-	wasDoubted := i.state == doubted
-	isTrusted := (q.hasKeptRunning || s.IsReplicated()) && !skipsLast && !wasDoubted
+	wasDoubted := i.isDoubted()
+	isTrusted := (q.hasKeptRunning || s.IsReplicated()) && !cannotConfirm && !wasDoubted
 	switch q.verdict.kind {
 	case endNotChecked:
 		return goOn
 	case endAwaited:
 		switch {
 		case stays == nil && wasDoubted:
+			i.state = doubted
 			return goOn
 		case stays == nil: // the new consumer shows more
 			i.state = proved
 			return goOn
 		case !q.isConsumerBehind || stays.SeemsAheadOf(s):
-			i.state = awaited
+			i.state, i.wasDoubted = awaited, wasDoubted
 			return goOn
 		}
 		i.addBreak() // the consumer has gone back with its stream, so it skips nothing
@@ -198,7 +205,8 @@ func (i *Identity) concludeForJobs(q *Inquiry) {
 // later state. The time of the message is unknown, but a leader that only writes late has given it a time before s.
 func (i *Identity) awaitDelivered(c *jsapi.Consumer, s *jsapi.Stream) {
 	if seenAt := unixNano(s.Timestamp); s.IsReplicated() && c.SeemsAheadOf(s) && c.Delivered.Consumer > 0 && seenAt > 0 {
-		i.state, i.end = awaited, knownEnd{ID: ID{seq: c.Delivered.Stream}, seenAt: seenAt}
+		i.state, i.wasDoubted = awaited, false
+		i.end = knownEnd{ID: ID{seq: c.Delivered.Stream}, seenAt: seenAt}
 	}
 }
 
@@ -211,15 +219,15 @@ func (i *Identity) enter(s *jsapi.Stream, continues, isExisting bool) {
 	i.created, i.lastTime = s.Created, s.State.LastTime
 }
 
-// beforeNewConsumer returns the start of a new consumer, for a Cursor that had a position. wantsTime means that only its
-// time is valid.
+// beforeNewConsumer decides how a Cursor with a position starts a new consumer. wantsTime means that the Cursor's
+// sequence is not valid.
 func (i *Identity) beforeNewConsumer(s *jsapi.Stream, at place, continues, wantsTime bool) action {
 	isShorter := s.State.LastSeq < at.position
 	switch {
 	case !continues:
 		i.addBreak()
 		return startOver
-	case wantsTime || isShorter || i.state == doubted:
+	case wantsTime || isShorter || i.isDoubted():
 		if isShorter || s.State.Removed() > 0 { // a start by time shows no removal
 			i.addBreak()
 		}

@@ -10,9 +10,10 @@ import (
 // Inquiry collects the evidence of one start. It shares no memory with its Identity, so Run needs no lock.
 type Inquiry struct {
 	// From before the first request.
-	end          knownEnd
-	state        state
-	nextDelivery uint64 // of a Cursor
+	end                  knownEnd
+	isAwaited, isDoubted bool
+
+	nextDelivery uint64 // of a Cursor, from before the request for its consumer
 
 	// From the plan.
 	stream           *jsapi.Stream
@@ -58,7 +59,7 @@ func (q *Inquiry) Run(ask Evidence) error {
 	}
 	s := q.stream
 	q.verdict = q.end.judgeState(s)
-	if q.verdict.kind == endUnknown && q.isTrusted && q.state != awaited {
+	if q.verdict.kind == endUnknown && q.isTrusted && !q.isAwaited {
 		q.verdict.kind = endKept
 	}
 	err := q.askForMessages(ask)
@@ -105,7 +106,7 @@ func (q *Inquiry) askByTime(ask Evidence) error {
 		return err
 	}
 	q.verdict = q.end.judgeStart(q.verdict, next, q.stream)
-	if q.verdict.kind != endRemoved || q.stream.IsReplicated() && q.state != doubted { // with replicas, that is proof enough
+	if q.verdict.kind != endRemoved || q.stream.IsReplicated() && !q.isDoubted { // with replicas, that is proof enough
 		return nil
 	}
 	same, err := ask.PlaceOf(time.Unix(0, q.end.stored))

@@ -126,6 +126,7 @@ func (s *scene) start() {
 		s.consumer = nil
 	}
 	q, stream := c.BeginStart(), s.stream()
+	c.BeforeConsumerRequest(q)
 	if err := c.Plan(q, stream, s.consumer, true, s.server); err != nil {
 		s.Fatal(err)
 	}

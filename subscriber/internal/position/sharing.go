@@ -65,8 +65,8 @@ func (s *sharing) isPossible() bool { return s.hasRequest || s.mayHoldMessages()
 func (s *sharing) isCertain() bool { return s.hasRequest && s.turns >= sharedTurns }
 
 // hasOtherRead reports whether another program has probably read from the consumer since its server has loaded it.
-// A replica that reads its log looks active, so a delivery must be one that we do not know. Our next delivery had the number
-// nextBefore at the request for c, and has nextNow: our last request can deliver meanwhile.
+// A replica that reads its log looks active, so a delivery must be one that we do not know. nextBefore and nextNow are the
+// numbers of our next delivery at the request for c, and now: our last request can deliver meanwhile.
 func (s *sharing) hasOtherRead(c *jsapi.Consumer, nextBefore, nextNow uint64) bool {
 	next := c.Delivered.Consumer + 1
 	wasLastOurs := nextBefore <= next && next <= nextNow

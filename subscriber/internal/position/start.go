@@ -10,11 +10,10 @@ import (
 // This file has the Cursor's decisions at the start of a consumer, in the order of the calls.
 
 // BeginStart is called before the request for the stream.
-func (c *Cursor) BeginStart() *Inquiry {
-	q := c.identity.BeginStart()
-	q.nextDelivery = c.nextDelivery
-	return q
-}
+func (c *Cursor) BeginStart() *Inquiry { return c.identity.BeginStart() }
+
+// BeforeConsumerRequest is called before the request for the durable consumer.
+func (c *Cursor) BeforeConsumerRequest(q *Inquiry) { q.nextDelivery = c.nextDelivery }
 
 // HandleNoStream is called if the stream does not exist.
 func (c *Cursor) HandleNoStream() { c.noStream = true }
