@@ -22,13 +22,11 @@ func (p *publisher) publishForParticipant(op *wire.Op, lent []byte) {
 	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
 	// Without one, deliver builds the MSG from op, with <subject>.
 	op.Tail = nil
-	switch payload := op.Payload(); {
-	case len(payload) < service.MinLoan || !r.single || !takesInPlace(r.plain[0].stage.to, op):
-		copy(payload, lent)
-	case lent != nil:
-		p.beginInPlace(op, lent)
-	default:
-		p.beginInPlace(op, payload)
+	if len(op.Payload()) >= service.MinLoan && r.single && takesInPlace(r.plain[0].stage.to, op) {
+		p.beginInPlace()
+		op.Arg = lent // a message has no other use for Arg
+	} else {
+		copy(op.Payload(), lent)
 	}
 	p.deliverAll(r, op, trustOfParticipant(op), p.client)
 	p.isInPlace, op.Arg = false, nil
@@ -46,11 +44,17 @@ func takesInPlace(to *Endpoint, op *wire.Op) bool {
 
 // beginInPlace makes deliver call sendInPlace. All staged output goes first: a reaction to the message could overtake it,
 // and appendNext would copy the message into it.
-func (p *publisher) beginInPlace(op *wire.Op, payload []byte) {
+func (p *publisher) beginInPlace() {
 	if len(p.dirty) > 0 {
 		p.flush()
 	}
-	p.isInPlace, op.Arg = true, payload // a message has no other use for Arg
+	p.isInPlace = true
+}
+
+// payload is that of a message which is sent in place. A lent one never changes, so an outbox may keep it.
+type payload struct {
+	bytes  []byte
+	isLent bool
 }
 
 // sendInPlace stages only the line and the header of a message, and sends the stage together with the payload.
@@ -59,7 +63,11 @@ func (p *publisher) sendInPlace(t *target, op *wire.Op) {
 	head.Content = op.Header()
 	p.reserve(s, t.maxSize(&head))
 	s.buf = wire.AppendMsg(s.buf, &head, t.sub.SID(), true)
-	p.flushWithBody(op.Arg)
+	body := payload{op.Arg, true}
+	if op.Arg == nil {
+		body = payload{op.Payload(), false}
+	}
+	p.flushWithBody(body)
 }
 
 // streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it

@@ -2,7 +2,7 @@ package output
 
 import "vigil/broker/internal/service"
 
-// A large stored message that may be sent at once is not copied: it is a [service.Loan] until the broker has written it.
+// A large stored message that may be sent at once is not copied: it is a [service.Loan] until a socket has taken it.
 // The store never changes the memory of such a message, not even for a secure deletion.
 
 // StoredMessage is like Message, for a payload from the store. The caller must then call MoveToEarly or FillGaps.
