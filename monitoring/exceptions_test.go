@@ -14,7 +14,7 @@ const (
 	unreadChannel   = "With the guard, a program stops reading a channel or a synchronous subscription."
 	unlistedProgram = "A program that shares a proxy ends, and `--expect` does not list it."
 	// A recording cannot show this, because the timers of its program do not advance.
-	alertEndsEarly = "Two alerts end early: after 15 minutes for such a program that does not reconnect, and after an hour for a `Consume` that a deletion has ended."
+	alertEndsEarly = "Such a program's alert ends after 15 minutes. That for a deleted consumer ends after an hour, or with any new `Consume` at its stream."
 )
 
 // unalerted has the faults that may have no alert, in the words of the manual.

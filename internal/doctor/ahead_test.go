@@ -66,3 +66,16 @@ func TestConsumerAheadAfterARestore(t *testing.T) {
 		}
 	}
 }
+
+// The reader has resumed at sequence 91, while the mirror was still copying older messages.
+func TestReaderOfALateMirrorHasSkippedNothing(t *testing.T) {
+	snapshot := func(last int) *Snapshot {
+		return withStreams(t, fmt.Sprintf(`[{"name":"S","config":{"mirror":{"name":"FAR"}},"state":{"last_seq":%d},"consumer_detail":[
+			{"name":"c","num_waiting":1,"config":{"ack_policy":"none","opt_start_seq":91},"delivered":{"stream_seq":90}}]}]`, last))
+	}
+	late := snapshot(20)
+	NewSurvey(late, snapshot(10)).Overview("", 1)
+	if o := NewSurvey(snapshot(90), late).Overview("", 1); o.Status > Note {
+		t.Errorf("%v: %v", o.Status, o.Findings)
+	}
+}

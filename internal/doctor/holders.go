@@ -69,6 +69,7 @@ func findHolders(streams []*Stream, targets map[string][]string) (holders []hold
 		}
 	}
 	addCopies()
+	isStoredHere := len(holders) > 0 // a far copy then probably has other subjects, and there may be hundreds
 	for _, s := range streams {
 		for _, subject := range targets[s.Account] {
 			if s.renamesTo(subject) {
@@ -76,7 +77,7 @@ func findHolders(streams []*Stream, targets map[string][]string) (holders []hold
 			}
 			for _, o := range origins(s.Config.Mirror, s.Config.Sources) {
 				isOrigin := func(other *Stream) bool { return s.hasOrigin(o, other) }
-				if o.External != nil && !slices.ContainsFunc(byName[o.Name], isOrigin) {
+				if o.External != nil && (!isStoredHere || overlapLiterally(o.Filter, subject)) && !slices.ContainsFunc(byName[o.Name], isOrigin) {
 					add(holder{stream: s, subject: o.copies(subject), origin: o.Name, path: farCopy})
 				}
 			}
@@ -113,12 +114,38 @@ func (h holder) hasSubject(consumers map[string]reportedConsumer) bool {
 		return true
 	}
 	for _, c := range consumers {
-		provesSubject := c.names(h.subject) && (c.Pending > 0 || !c.Delivered.Active.IsZero())
+		provesSubject := c.names(h.subject) && c.hasHadMessages()
 		if c.reads(h.subject) && (h.path == renamed || provesSubject) {
 			return true
 		}
 	}
 	return false
+}
+
+// isProvedBy reports whether a consumer has had messages that show how the subject gets into the stream. A filter such as
+// orders.> shows nothing about orders.new in a far copy: its origin may have only other subjects.
+func (h holder) isProvedBy(consumers map[string]reportedConsumer) bool {
+	isWithin := func(filter string) bool { return subjects.Covers(h.subject, filter) }
+	for _, c := range consumers {
+		isForSubject := h.path == renamed && c.reads(h.subject) || slices.ContainsFunc(c.filters(), isWithin)
+		if isForSubject && c.hasHadMessages() {
+			return true
+		}
+	}
+	return h.path == published
+}
+
+func (c *Consumer) hasHadMessages() bool { return c.Pending > 0 || !c.Delivered.Active.IsZero() }
+
+// unprovedFinding is for a stream that may be the only receiver, without a proof that the messages reach it.
+func (h holder) unprovedFinding() Finding {
+	text := "stream " + printable(h.stream.name()) + " has a reader for the subject, but "
+	if h.path == renamed {
+		return Finding{Level: Unknown, Kind: kindStream, Text: text + "it only gives that subject to other messages, and none has arrived",
+			Remedy: "publish to the subject that the stream transforms"}
+	}
+	return Finding{Level: Unknown, Kind: kindStream, Text: text + "the doctor cannot see whether its origin in another domain or account stores it",
+		Remedy: monitorBothEnds}
 }
 
 // checkPossibleReaders reports the consumers of a far copy that read all its subjects, which may include that of h.

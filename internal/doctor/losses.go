@@ -143,7 +143,8 @@ func isRandomToken(token string) bool {
 func (lost *disconnect) neededSubs() []Subscription {
 	c := lost.client
 	subs := slices.DeleteFunc(slices.Clone(c.Subs), func(sub Subscription) bool { return isInbox(sub.Subject) || c.wasOnlyWatching(sub) })
-	if len(subs) == 0 && max(c.NumSubs, len(c.Subs)) > 0 && (lost.reason.level == Critical || c.Reason == vanishedWhileBehind) {
+	wasStuck := c.Reason == vanishedWhileBehind && !c.StuckSince.IsZero() // a job that fetches much is only slow
+	if len(subs) == 0 && max(c.NumSubs, len(c.Subs)) > 0 && (lost.reason.level == Critical || wasStuck) {
 		return []Subscription{{Subject: anySubject}}
 	}
 	return subs

@@ -106,15 +106,38 @@ func TestClientThatVanishesWhileBehind(t *testing.T) {
 		return o.Status, fmt.Sprint(o.Findings)
 	}
 	reader := func(cid uint64, name string, pending int64) Client {
-		return Client{CID: cid, Name: name, Start: start, Pending: pending, Subs: []Subscription{{Subject: "_INBOX.a"}}}
+		c := Client{CID: cid, Name: name, Start: start, Pending: pending, Subs: []Subscription{{Subject: "_INBOX.a"}}}
+		if name == "siren" {
+			c.StuckSince = start
+		}
+		return c
 	}
 	look(0, Server{ID: "S", Clients: []Client{reader(1, "siren", slowBacklog), reader(2, "archive", slowBacklog)}})
-	look(time.Second, Server{ID: "S", Clients: []Client{reader(1, "siren", slowBacklog), reader(2, "archive", 0)}})
+	look(time.Second, Server{ID: "S", Clients: []Client{reader(1, "siren", slowBacklog), reader(2, "archive", 0), reader(3, "export", slowBacklog)}})
 	look(2 * time.Second) // the server does not answer
-	if level, findings := look(3*time.Second, Server{ID: "S"}); level != Warning || !strings.Contains(findings, "siren") || strings.Contains(findings, "archive") {
+	if level, findings := look(3*time.Second, Server{ID: "S"}); level != Warning || !strings.Contains(findings, "siren") || strings.Contains(findings, "archive") || strings.Contains(findings, "export") {
 		t.Errorf("after both have left: %v, %s", level, findings)
 	}
 	if level, findings := look(missLost+2*time.Second, Server{ID: "S"}); level != Note {
 		t.Errorf("after 10 minutes: %v, %s", level, findings)
+	}
+}
+
+func TestOnlyRenewedCredentialsMayHaveAnotherKey(t *testing.T) {
+	for reason, want := range map[string]Level{"Credentials Revoked": Note, "Stale Connection": Warning} {
+		now := time.Now()
+		till := func(cid uint64, key string, age time.Duration) Client {
+			return Client{CID: cid, Name: "till", User: "U" + strings.Repeat(key, keyLength-1), Start: now.Add(-age), Subs: []Subscription{{Subject: "prices"}}}
+		}
+		lost := till(1, "A", time.Hour)
+		lost.Stop, lost.Reason = new(now.Add(-time.Minute)), reason
+		lost.Subs = append(lost.Subs, Subscription{Subject: "till.a"})
+		next := till(2, "B", 30*time.Second)
+		if want == Note {
+			next.Subs = lost.Subs
+		}
+		if o := NewSurvey(SnapshotOf(Server{ID: "S", Now: now, Clients: []Client{lost, next}}), nil).Overview("", 1); min(o.Status, Warning) != want {
+			t.Errorf("%s: %v, %v", reason, o.Status, o.Findings)
+		}
 	}
 }

@@ -54,13 +54,18 @@ func TestReaderNeedsNoPermissionForTheSubject(t *testing.T) {
 func TestReaderOfARenamedSubject(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "n1", withStreams(t, "")+accounts("", "jetstream: enabled"))
-	_, orders := addStream(t, login(t, s, "app"), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"in.*"},
+	js, orders := addStream(t, login(t, s, "app"), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"in.*"},
 		SubjectTransform: &jetstream.SubjectTransformConfig{Source: "in.*", Destination: "orders.{{wildcard(1)}}"}})
 	logins := []string{as("app", s), as("sys", s), monitor(s)}
 	for _, flags := range logins {
 		expect(t, "orders.new", flags, critical, "there are no subscribers")
 	}
-	addConsumer(t, orders, "orders.>")
+	consumer := addConsumer(t, orders, "orders.>")
+	for _, flags := range logins {
+		expect(t, "orders.new", flags, unknown, "none has arrived")
+	}
+	testenv.MustGet[*jetstream.PubAck](t)(js.Publish(t.Context(), "in.new", nil))
+	testenv.Must(t, testenv.MustGet[jetstream.Msg](t)(consumer.Next()).DoubleAck(t.Context()))
 	for _, flags := range logins {
 		expect(t, "orders.new", flags, ok, "gives this subject to messages that have another one")
 		expect(t, "prices.new", flags, critical, "there are no subscribers")
@@ -105,6 +110,35 @@ func TestStoppedReaderOfAFarMirror(t *testing.T) {
 		awaitCure(t, "chat", as("app", leaf))
 		awaitCure(t, "chat", monitor(leaf))
 	}
+}
+
+func TestFarCopyProvesNoOtherSubject(t *testing.T) {
+	t.Parallel()
+	natsserver.Need(t, "2.11", "traces")
+	hub, leaf := startDomains(t, withStreams(t, "hub"), withStreams(t, "edge"))
+	js, _ := addStream(t, login(t, leaf, "app"), jetstream.StreamConfig{Name: "EU", Subjects: []string{"orders.eu.>"}})
+	_, all := addStream(t, login(t, hub, "app"), jetstream.StreamConfig{Name: "ALL", Sources: []*jetstream.StreamSource{{Name: "EU", Domain: "edge"}}})
+	testenv.MustGet[*jetstream.PubAck](t)(js.Publish(t.Context(), "orders.eu.new", nil))
+	first := testenv.MustGet[jetstream.Msg](t)(addConsumer(t, all, "orders.>").Next(jetstream.FetchMaxWait(testenv.Patience)))
+	testenv.Must(t, first.DoubleAck(t.Context()))
+	awaitStatus(t, "orders.us.new", monitor(hub), unknown, "cannot see whether its origin")
+
+	_, prices := addStream(t, login(t, hub, "app"), jetstream.StreamConfig{Name: "PRICES", Subjects: []string{"prices"}})
+	addConsumer(t, prices, "")
+	if r := watch(t, "prices", monitor(hub))(); r.Status != ok || strings.Contains(r.Text(), "ALL") {
+		t.Errorf("the far copy concerns another stream's subject:\n%s", r.Text())
+	}
+}
+
+func TestRefusedSubscriberBesideAReader(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, "n1", withStreams(t, "")+accounts(`{user: both, password: p, permissions: {subscribe: ["_INBOX.>"]}}`, "jetstream: enabled"))
+	addStream(t, login(t, s, "app"), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
+	js := testenv.MustGet[nats.JetStreamContext](t)(login(t, s, "both").JetStream(nats.MaxWait(testenv.Patience)))
+	testenv.MustGet[*nats.Subscription](t)(js.SubscribeSync("orders.>"))
+	awaitStatus(t, "orders.new", as("both", s)+monitor(s), ok, "a reader of a stream does not need it")
+	login(t, s, "both")
+	awaitStatus(t, "orders.new", as("both", s)+monitor(s), unknown, "a reader of a stream does not need it")
 }
 
 func TestLoggerAtALeafNodeWithoutJetStream(t *testing.T) {
