@@ -11,6 +11,8 @@ let onSignal = () => fail("stopped before the first connection");
 process.once("SIGTERM", () => onSignal());
 process.once("SIGINT", () => onSignal());
 
+// nats.js reports nothing while it tries, not even a refused login.
+const reminder = setInterval(() => console.error("not connected yet; check the URL and the login, and see the proxy's log"), 10_000);
 const nc = await connect({
   servers: process.env.NATS_URL || "nats://127.0.0.1:4222",
   name: "node-example", // shown in the proxy's log
@@ -22,6 +24,7 @@ const nc = await connect({
   //   authenticator: credsAuthenticator(() => readFileSync("app.creds")),
   // Set no tls option: TLS ends at the proxy.
 });
+clearInterval(reminder);
 console.log(`connected to ${nc.info.server_name}`);
 
 nc.subscribe("ticks.*", {

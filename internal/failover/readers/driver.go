@@ -34,9 +34,9 @@ type Driver struct {
 	isStopped bool
 }
 
-// NewDriver returns a Driver without readers. isProxy is as in Tracker.
-func NewDriver(host Host, isProxy bool) *Driver {
-	return &Driver{host: host, tracker: Tracker{IsProxy: isProxy}}
+// NewDriver returns a Driver without readers. isProxy and program are as in Tracker.
+func NewDriver(host Host, isProxy bool, program Program) *Driver {
+	return &Driver{host: host, tracker: Tracker{IsProxy: isProxy, Program: program}}
 }
 
 // Err returns Tracker.Err. It waits for no lock.

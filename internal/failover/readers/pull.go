@@ -261,7 +261,8 @@ func (t *Tracker) judgePulls(facts Facts, now time.Time) {
 			r.awaited = 0
 		}
 		mustMakeSpace := isFull && r.hasEnded && r.alarm.err != nil
-		if mustMakeSpace || r.isOver(isUnsubscribed, newest[r.stream], now) {
+		isPlannedEnd := r.hasEnded && r.alarm.err == nil && t.Program.hasEnded(r)
+		if mustMakeSpace || isPlannedEnd || r.isOver(isUnsubscribed, newest[r.stream], now) {
 			t.forgetPull(key)
 			continue
 		}

@@ -23,7 +23,7 @@ const createTimeout = 10 * time.Second
 var randomName = regexp.MustCompile(`^[0-9A-Za-z]{22}_[0-9]+$`)
 
 var errNoAnswer = errors.New("a watch or an ordered consumer cannot continue, because JetStream does not answer; " +
-	"check the servers of the stream")
+	"check the servers of the stream, and whether other messages fill a slow connection")
 
 // replacement has a library's attempts to replace one consumer, until one succeeds.
 type replacement struct {
@@ -84,7 +84,9 @@ func (t *Tracker) handleCreate(request request, op *wire.Op, now time.Time) {
 	}
 	t.listenToReplacement(r, string(op.Reply))
 	r.consumer, r.requestedAt, r.isOverdue = string(request.consumer), now, false
-	r.mayDelete = !t.IsProxy && !isWatch(c) && randomName.MatchString(r.consumer)
+	// The consumer may exist, and its answer only wait behind a download. The next one must then start at the same message.
+	hasFixedStart := c.StartSeq > 0 || c.StartTime != nil || c.DeliverPolicy == jsapi.DeliverAll
+	r.mayDelete = !t.IsProxy && !isWatch(c) && hasFixedStart && randomName.MatchString(r.consumer)
 	t.tickBy(now.Add(createTimeout))
 }
 

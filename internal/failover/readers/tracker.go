@@ -73,6 +73,7 @@ type Facts struct {
 type Tracker struct {
 	// IsProxy is set for the proxy. It calls HandleDeliveries, and gets no action that sends a request.
 	IsProxy bool
+	Program Program
 
 	pulls        map[string]*pullReader // by the subject of their requests
 	replacements map[string]*replacement
@@ -101,8 +102,10 @@ func (t *Tracker) HandleRequest(op *wire.Op, now time.Time) []Action {
 	case createVerb:
 		t.handleCreate(r, op, now)
 	case deleteVerb:
+		t.Program.addDeletion(op.Subject, now)
 		t.handleDelete(r.streamID(), string(r.consumer), now)
 	case deleteStreamVerb:
+		t.Program.addDeletion(op.Subject, now)
 		t.forgetStream(r.streamID(), now)
 	}
 	return t.actions
@@ -176,7 +179,7 @@ func (t *Tracker) Tick(facts Facts, now time.Time) []Action {
 	t.judgeReplacements(facts, now)
 	t.judgePositions(facts, now)
 	if len(t.pulls)+len(t.replacements)+len(t.positions) == 0 {
-		*t = Tracker{IsProxy: t.IsProxy, actions: t.actions} // frees the maps
+		*t = Tracker{IsProxy: t.IsProxy, Program: t.Program, actions: t.actions} // frees the maps
 	}
 	return t.actions
 }
@@ -193,7 +196,7 @@ func (t *Tracker) Stop() []Action {
 	for key := range t.replacements {
 		t.forgetReplacement(key)
 	}
-	*t = Tracker{IsProxy: t.IsProxy, actions: t.actions}
+	*t = Tracker{IsProxy: t.IsProxy, Program: t.Program, actions: t.actions}
 	return t.actions
 }
 

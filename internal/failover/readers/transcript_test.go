@@ -68,6 +68,7 @@ func newScene(t *testing.T, out *strings.Builder) *scene {
 	now := time.Unix(1e9, 0)
 	return &scene{
 		t: t, out: out, began: now, now: now, worksSince: now.Add(-time.Hour),
+		tracker:    Tracker{Program: Program{new(Deletions), func() string { return "own" }}},
 		subscribed: make(map[string]bool), listening: make(map[string]bool),
 	}
 }
@@ -128,6 +129,8 @@ func (s *scene) do(w []string) {
 		s.answer(w[1], Answer{Body: []byte(`{"error":{"code":404,"err_code":10059,"description":"stream not found"}}`)})
 	case "delete": // CONSUMER
 		s.request("CONSUMER.DELETE.S."+w[1], "reply", nil)
+	case "delete-elsewhere": // CONSUMER PROGRAM; the reader's program is "own"
+		Program{s.tracker.Program.Deletions, func() string { return w[2] }}.addDeletion([]byte(jsapi.DeleteConsumer("S", w[1])), s.now)
 	case "delete-stream":
 		s.request("STREAM.DELETE.S", "reply", nil)
 	case "stream-ends-at": // SEQUENCE
