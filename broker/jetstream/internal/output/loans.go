@@ -24,8 +24,7 @@ func (o *Buffer) MoveToEarly(offset int) {
 		MoveEnd(&o.Data, offset, &o.Early)
 		return
 	}
-	// The space for further steps saves the copy of these gaps.
-	o.Early = grow(o.Early, max(len(o.Data)-offset, 2*Enough-len(o.Early)))
+	o.Early = grow(o.Early, len(o.Data)-offset)
 	next := offset
 	for _, loan := range o.loans {
 		o.Early = append(o.Early, o.Data[next:loan.At]...)
