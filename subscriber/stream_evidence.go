@@ -11,10 +11,6 @@ import (
 	"vigil/subscriber/internal/position"
 )
 
-// maxCheckedSize limits a message that a start requests. It may have any subject. A large answer makes a server
-// close a slow connection, or a leaf connection, and the next start would request it again.
-const maxCheckedSize = 64 << 10
-
 // evidence implements position.Evidence. Only the goroutine that starts the consumers uses it.
 type evidence struct {
 	// Of the present start.
@@ -66,10 +62,8 @@ func (e *evidence) PlaceOf(t time.Time) (position.TimePlace, error) {
 	return unlessRefused(&e.refusesConsumers, func() (position.TimePlace, error) { return e.source.StartAt(e.ctx, e.caller, e.stream, t) })
 }
 
-func (e *evidence) MayGet(size uint64) bool {
-	return size <= maxCheckedSize && e.source.Client.MayGet(size)
-}
-func (e *evidence) HasLostAnswer() bool { return e.hasLostAnswer }
+func (e *evidence) MayGet(size uint64) bool { return e.source.Client.MayGet(size) }
+func (e *evidence) HasLostAnswer() bool     { return e.hasLostAnswer }
 
 const aheadCheckInterval = 2 * time.Second
 

@@ -31,13 +31,6 @@ func (s *Stream) EndsWithOlderMessage() bool {
 	return s.State.Messages > 0 && s.State.LastTime.Before(s.Created)
 }
 
-// HasRestoredSince reports whether the stream has grown since an earlier state, although its end was older than the
-// stream itself. One of the two states is enough for that: a hole at the end has the present time.
-func (s *Stream) HasRestoredSince(before *Stream) bool {
-	endsWithOld := before.EndsWithOlderMessage() || s.EndsWithOlderMessage()
-	return endsWithOld && s.State.LastSeq != before.State.LastSeq
-}
-
 // IsInRestoreOf reports whether a restore seems to have added the consumer, but not yet the messages up to its position.
 // No backup has a consumer that is ahead of its stream.
 func (c *Consumer) IsInRestoreOf(s *Stream) bool {

@@ -34,10 +34,15 @@ func (s *Source) checkRestore(
 // watchGrowth returns ErrInRestore if the stream gets more old messages.
 func (s *Source) watchGrowth(ctx context.Context, caller Caller, before *jsapi.Stream) error {
 	now, err := s.streamAfter(ctx, caller, before, restoreWatchTime)
-	if err == nil && now.HasRestoredSince(before) {
+	switch {
+	case err != nil || now.State.LastSeq == before.State.LastSeq:
+		return err
+	case now.EndsWithOlderMessage():
 		return ErrInRestore
+	case before.EndsWithOlderMessage(): // a restored hole has the present time, like a new message
+		return s.watchGrowth(ctx, caller, now) // after an error, FromNow would skip the new messages
 	}
-	return err
+	return nil
 }
 
 // watchEmpty returns ErrInRestore if the first message of the stream is an old one.

@@ -13,7 +13,8 @@ import (
 // knownEnd is the newest message that the stream is known to have stored.
 type knownEnd struct {
 	ID
-	maxSize uint64 // of that message, in bytes
+	maxSize     uint64 // of that message, in bytes
+	wasReceived bool   // so the link has carried it once
 	// seenAt is the server's time at the last state that had it. nats-server gives a sequence without
 	// interest a coarse time, which can be before that of earlier messages.
 	seenAt int64

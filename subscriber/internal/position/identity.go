@@ -299,8 +299,8 @@ func (i *Identity) handleNew(d *jsapi.Delivery, last ID, isExpected bool) (isReu
 
 // advance moves the known end to a message that has arrived.
 func (i *Identity) advance(id ID, size int) {
-	if !i.hasOpenQuestion() && (id.seq > i.end.seq || id.stored > i.end.stored) {
-		i.end.ID, i.end.maxSize = id, uint64(size)
+	if !i.hasOpenQuestion() && (id.seq > i.end.seq || id.stored > i.end.stored || id == i.end.ID) {
+		i.end.ID, i.end.maxSize, i.end.wasReceived = id, uint64(size), true
 	}
 }
 

@@ -175,3 +175,30 @@ func TestLateDeliveryOfADeletedStreamNeedsANewStart(t *testing.T) {
 		t.Fatal("c waits for a message that no consumer knows")
 	}
 }
+
+// The scene refuses the consumers that would find a time.
+func TestNarrowLoginDownloadsOnlyItsOwnLargeMessage(t *testing.T) {
+	s := newScene(t, durable)
+	s.padding = 100_000
+	s.publish("a b c")
+	s.read()
+	s.want("a b c")
+	s.restartServer()
+	s.keepOnly(1)
+	s.publish("x y z")
+	s.read()
+	s.want("(consumer deleted) x y z (lost end)")
+
+	s = newScene(t, durable)
+	s.padding = 100_000
+	s.cursor.start = FromNow()
+	s.publish("a b")
+	s.read()
+	s.restartServer()
+	s.publish("c")
+	s.read()
+	s.want("c (unknown)")
+	if s.downloads > 0 {
+		t.Error("it has downloaded a large message that may be for another reader")
+	}
+}

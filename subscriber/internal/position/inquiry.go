@@ -34,7 +34,7 @@ type Evidence interface {
 	FirstMessageFrom(time.Time) (jsapi.Message, error)
 	// PlaceOf finds a time without a download.
 	PlaceOf(time.Time) (TimePlace, error)
-	// MayGet reports whether an answer with a message of this size is harmless.
+	// MayGet reports whether an answer with a message of this size would pass each leaf connection.
 	MayGet(size uint64) bool
 	// HasLostAnswer reports whether the connection was lost during the last call of Message. After a lost end, a large
 	// message may have that sequence.
@@ -51,6 +51,10 @@ type TimePlace struct {
 	Seq        uint64
 	HasMessage bool // of the subscription's subject, at Seq or later
 }
+
+// maxSmallMessage limits the messages that a start requests without need. They may have any subject. A large answer makes a
+// server close a slow connection, and the next start would request it again.
+const maxSmallMessage = 64 << 10
 
 // Run finds out what has become of the known end. After an error, the verdict so far stays valid.
 func (q *Inquiry) Run(ask Evidence) error {
@@ -70,23 +74,45 @@ func (q *Inquiry) Run(ask Evidence) error {
 		q.verdict = q.end.judgeNext(q.verdict, ID{s.State.FirstSeq, s.State.FirstTime.UnixNano()}, s)
 		return nil
 	case s.Config.DeletesAcked() || !s.FindsTimes():
+		return q.askForOwnMessage(ask)
+	}
+	err = q.askByTime(ask)
+	if _, isAnswer := errors.AsType[*jsapi.Error](err); isAnswer || errors.Is(err, ErrRefused) {
+		return q.askForOwnMessage(ask)
+	}
+	return err
+}
+
+// askForOwnMessage is the last resort. Without an answer, a durable consumer would skip the messages after a lost end.
+func (q *Inquiry) askForOwnMessage(ask Evidence) error {
+	if q.end.wasReceived && q.end.maxSize > maxSmallMessage {
+		return q.askForKnownEnd(ask)
+	}
+	return nil
+}
+
+// askForKnownEnd requests the message that now has that sequence.
+func (q *Inquiry) askForKnownEnd(ask Evidence) error {
+	isHarmless := isSmall(q.stream.State.Bytes, ask) || ask.MayGet(q.end.maxSize) && !ask.HasLostAnswer()
+	if q.verdict.kind != endUnknown || q.end.stored <= 0 || !isHarmless {
 		return nil
 	}
-	return q.askByTime(ask)
+	same, err := ask.Message(q.end.seq)
+	if err == nil && same.Seq > 0 {
+		q.verdict = q.end.judgeSame(same.Time.UnixNano(), &q.stream.State)
+	}
+	return err
 }
+
+func isSmall(size uint64, ask Evidence) bool { return size <= maxSmallMessage && ask.MayGet(size) }
 
 // askForMessages requests the known message, and the first one that was stored after it, as far as they are small.
 func (q *Inquiry) askForMessages(ask Evidence) error {
 	end, s := &q.end, q.stream
-	areAllSmall := ask.MayGet(s.State.Bytes)
-	isKnownSmall := areAllSmall || ask.MayGet(end.maxSize) && !ask.HasLostAnswer()
-	if q.verdict.kind == endUnknown && end.stored > 0 && isKnownSmall {
-		same, err := ask.Message(end.seq)
-		if err != nil {
+	areAllSmall := isSmall(s.State.Bytes, ask)
+	if areAllSmall || end.maxSize <= maxSmallMessage {
+		if err := q.askForKnownEnd(ask); err != nil {
 			return err
-		}
-		if same.Seq > 0 {
-			q.verdict = end.judgeSame(same.Time.UnixNano(), &s.State)
 		}
 	}
 	if !q.verdict.lacksPlace() || !areAllSmall {

@@ -25,13 +25,15 @@ type scene struct {
 	*testing.T
 	now time.Time
 
-	created  time.Time
-	replicas int
-	messages []word
-	lastSeq  uint64
-	lastTime time.Time
-	server   Connection
-	consumer *jsapi.Consumer // nil if there is none
+	created   time.Time
+	replicas  int
+	messages  []word
+	lastSeq   uint64
+	lastTime  time.Time
+	server    Connection
+	consumer  *jsapi.Consumer // nil if there is none
+	padding   int             // bytes in each message
+	downloads int
 
 	cursor Cursor
 	seen   []string // since the last call of want
@@ -89,6 +91,7 @@ func (s *scene) restartServer() {
 
 func (s *scene) stream() *jsapi.Stream {
 	state := jsapi.StreamState{Messages: uint64(len(s.messages)), FirstSeq: s.lastSeq + 1, LastSeq: s.lastSeq, LastTime: s.lastTime}
+	state.Bytes = state.Messages * uint64(s.padding)
 	if len(s.messages) > 0 {
 		state.FirstSeq, state.FirstTime = s.messages[0].Seq, s.messages[0].Time
 	}
@@ -104,6 +107,7 @@ func (s *scene) find(matches func(word) bool) (m jsapi.Message, _ error) {
 }
 
 func (s *scene) Message(seq uint64) (jsapi.Message, error) {
+	s.downloads++
 	return s.find(func(w word) bool { return w.Seq == seq })
 }
 
@@ -163,7 +167,7 @@ func (s *scene) deliver(w word, pending int) (DeliveryKind, ID) {
 	s.consumer.Delivered = jsapi.Position{Consumer: s.consumer.Delivered.Consumer + 1, Stream: w.Seq}
 	d := &jsapi.Delivery{Consumer: []byte("c"), Times: 1, ConsumerSeq: s.consumer.Delivered.Consumer,
 		StreamSeq: w.Seq, Stored: w.Time.UnixNano(), Pending: uint64(pending)}
-	op := &wire.Op{Content: []byte(w.text + "\r\n")}
+	op := &wire.Op{Content: []byte(w.text + strings.Repeat(" ", s.padding) + "\r\n")}
 	kind := s.cursor.HandleDelivery(op, d, "ack", false, s.now)
 	s.cursor.AdmitNext(IDOf(d), op, s.now)
 	return kind, IDOf(d)
