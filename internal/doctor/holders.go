@@ -122,13 +122,11 @@ func (h holder) hasSubject(consumers map[string]reportedConsumer) bool {
 	return false
 }
 
-// isProvedBy reports whether a consumer has had messages that show how the subject gets into the stream. A filter such as
-// orders.> shows nothing about orders.new in a far copy: its origin may have only other subjects.
+// isProvedBy reports whether the subject is known to get into the stream. The messages of a far copy prove nothing: its
+// origin may have only similar subjects, or may be gone.
 func (h holder) isProvedBy(consumers map[string]reportedConsumer) bool {
-	isWithin := func(filter string) bool { return subjects.Covers(h.subject, filter) }
 	for _, c := range consumers {
-		isForSubject := h.path == renamed && c.reads(h.subject) || slices.ContainsFunc(c.filters(), isWithin)
-		if isForSubject && c.hasHadMessages() {
+		if h.path == renamed && c.reads(h.subject) && c.hasHadMessages() {
 			return true
 		}
 	}

@@ -137,7 +137,9 @@ func TestRefusedSubscriberBesideAReader(t *testing.T) {
 	js := testenv.MustGet[nats.JetStreamContext](t)(login(t, s, "both").JetStream(nats.MaxWait(testenv.Patience)))
 	testenv.MustGet[*nats.Subscription](t)(js.SubscribeSync("orders.>"))
 	awaitStatus(t, "orders.new", as("both", s)+monitor(s), ok, "a reader of a stream does not need it")
-	login(t, s, "both")
+	addStream(t, login(t, s, "app"), jetstream.StreamConfig{Name: "PRICES", Subjects: []string{"prices"}})
+	other := testenv.MustGet[nats.JetStreamContext](t)(login(t, s, "both").JetStream(nats.MaxWait(testenv.Patience)))
+	testenv.MustGet[*nats.Subscription](t)(other.SubscribeSync("prices"))
 	awaitStatus(t, "orders.new", as("both", s)+monitor(s), unknown, "a reader of a stream does not need it")
 }
 
