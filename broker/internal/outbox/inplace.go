@@ -52,19 +52,28 @@ func (q *Queue) SendWithBody(head, body []byte, isLent bool, t Ticket) (congeste
 	}
 	q.writer = writing // nothing is queued
 	q.mu.Unlock()
-	q.writeMessage(w, m)
+	q.writeMessage(w, m, 0)
 	q.writeNow() // even if the outbox is closed: next may have to call endFunc
 	return false
 }
 
-// writeMessage writes a message that is not queued, and queues its rest. The caller must have set writing.
-func (q *Queue) writeMessage(w partsWriter, m message) {
+// writeMessage writes a message that is not in the queue, and queues its rest. pending still has counted of its bytes, so
+// that no publisher takes their space too early. The caller must have set writing.
+func (q *Queue) writeMessage(w partsWriter, m message, counted int) {
 	defer mem.Put(m.head)
 	n, err := w.WriteParts([...][]byte{m.head, m.body, lineEnd})
-	if err != nil {
+	switch {
+	case err != nil:
 		q.fail(closing.WriteError)
-	} else if n < m.size() {
-		q.queueFirst(m.joinFrom(n), 0, n > 0)
+	case n < m.size():
+		q.queueFirst(m.joinFrom(n), 0, counted, n > 0)
+	case counted > 0:
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.phase != closed {
+			q.pending -= counted
+			q.progressLocked()
+		}
 	}
 }
 
@@ -81,10 +90,8 @@ func (q *Queue) writeLent() (hasWritten bool) {
 	}
 	m := message{body: q.backlog.parts[q.backlog.first].lent}
 	m.head = q.popPart()
-	q.pending -= m.size()
 	q.queue = q.inline[:0]
-	q.progressLocked()
 	q.mu.Unlock()
-	q.writeMessage(w, m)
+	q.writeMessage(w, m, m.size())
 	return true
 }

@@ -101,3 +101,21 @@ func TestLentPayloadsCountForMaxPending(t *testing.T) {
 		t.Errorf("closed as slow: %v; %d bytes still count", isSlow, q.charged)
 	}
 }
+
+// A publisher that waits for space must not continue while the socket has taken only a part of a lent payload.
+func TestLentPayloadCountsUntilItIsWritten(t *testing.T) {
+	s, peer := socketPair(t)
+	q := queueOn(s, 64<<20, nil)
+	defer q.Discard()
+	const size = 8 << 20
+	for range 2 {
+		q.SendWithBody(append(mem.Get(4), "head"...), make([]byte, size), true, q.TakeTicket())
+	}
+	q.lowWater, q.drained = size/2, make(chan struct{})
+	for buffer := make([]byte, 1<<20); q.PendingBytes() > size*3/4; q.OnWritable() {
+		_, _ = syscall.Read(peer, buffer)
+	}
+	if q.drained == nil {
+		t.Errorf("the queue counts as drained, and has %d bytes", q.PendingBytes())
+	}
+}

@@ -136,11 +136,15 @@ var errStreamRecreated = errors.New("the stream was deleted and created again; "
 var errLostEnd = errors.New("the stream has lost its last messages, as in a power loss or a restore; " +
 	"it uses their sequences again")
 
-// skippedError is the error for a consumer that the reader must not change, and whose position is after
-// firstNew. Other programs may have brought it there since the stream has lost its end.
-func skippedError(consumer *jsapi.Consumer, stream *jsapi.Stream, firstNew uint64) error {
+// skippedError is the error for a consumer that the reader must not change, and that has passed new messages.
+// Other programs may have brought it there since the stream has lost its end.
+func skippedError(consumer *jsapi.Consumer, stream *jsapi.Stream, firstNew uint64, lost knownEnd) error {
+	place := fmt.Sprint("sequence ", max(firstNew, stream.State.FirstKept()))
+	if firstNew == 0 {
+		place = "the first message after " + time.Unix(0, lost.newAfter()).UTC().Format(time.RFC3339Nano)
+	}
 	return fmt.Errorf("%w; reading continues, but consumer %s may have skipped new messages, unless another program has "+
-		"handled them; if they are missing, reset it to sequence %d, which also repeats the handled ones", errLostEnd, consumer.Name, max(firstNew, stream.State.FirstKept()))
+		"handled them; if they are missing, reset it to %s, which also repeats the handled ones", errLostEnd, consumer.Name, place)
 }
 
 // aheadError is the error for a consumer whose position is after the end of its stream. It would

@@ -1,6 +1,7 @@
 package position
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -15,5 +16,12 @@ func TestStateProvesAKnownEndThatIsTheFirstMessage(t *testing.T) {
 		if got := end.judgeState(&jsapi.Stream{State: state}).kind; got != want {
 			t.Errorf("stored at %d: got %d, want %d", stored, got, want)
 		}
+	}
+}
+
+func TestUnknownPlaceIsNoAdviceToRepeatTheStream(t *testing.T) {
+	err := skippedError(new(jsapi.Consumer), new(jsapi.Stream), 0, knownEnd{ID: ID{seq: 200, stored: 1e18}})
+	if !strings.Contains(err.Error(), "reset it to the first message after 2001-09-09T01:46:40Z") {
+		t.Error(err)
 	}
 }

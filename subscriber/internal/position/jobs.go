@@ -82,7 +82,7 @@ func (j *Jobs) Conclude(q *Inquiry) error {
 		j.forgetFrom(q.verdict.firstNew)
 	}
 	if q.verdict.isSkippedBy(q.consumer, q.stream) {
-		return skippedError(q.consumer, q.stream, q.verdict.firstNew)
+		return skippedError(q.consumer, q.stream, q.verdict.firstNew, q.end)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (c *Cursor) goBack(v endVerdict, lostEnd knownEnd, s *jsapi.Stream, existin
 	c.unacked.dropNaksFrom(v.firstNew) // or the ledger would pass their sequences, and overlook a loss there
 	switch {
 	case existing != nil && v.isSkippedBy(existing, s):
-		c.ledger.loss.err = skippedError(existing, s, v.firstNew)
+		c.ledger.loss.err = skippedError(existing, s, v.firstNew, lostEnd)
 		c.unacked.clearAckSubjects() // they may ack new messages that another program has
 	case v.firstNew == 0:
 		c.byTime = c.lastStored > 0 || c.durable
