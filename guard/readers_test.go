@@ -320,3 +320,29 @@ func TestHealthyReadersCauseNoRequest(t *testing.T) {
 		}
 	})
 }
+
+// The answer for the replacement only waits behind a download. Without that consumer, the stream would delete the orders.
+func TestLateReplacementIsNotDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startReaderScene(t, brokertest.Config{}, nats.Name("shop"))
+		jobs := jetstream.StreamConfig{Name: "JOBS", Storage: jetstream.MemoryStorage, Retention: jetstream.InterestPolicy}
+		testenv.MustGet[jetstream.Stream](t)(s.operator.CreateStream(t.Context(), jobs))
+		s.consume(testenv.MustGet[jetstream.Consumer](t)(s.js.OrderedConsumer(t.Context(), "JOBS", jetstream.OrderedConsumerConfig{})))
+		testenv.MustGet[*nats.Subscription](t)(s.nc.SubscribeSync("download"))
+		testenv.Must(t, s.nc.Flush())
+
+		s.broker.Client("shop").Bandwidth(t, 62_500)
+		for range 14 {
+			testenv.Must(t, s.operator.Conn().Publish("download", make([]byte, 128<<10)))
+		}
+		time.Sleep(12 * time.Second) // nats.go has missed two heartbeats, and has replaced its consumer
+		for range 8 {
+			time.Sleep(time.Second)
+			testenv.MustGet[*jetstream.PubAck](t)(s.operator.Publish(t.Context(), "JOBS", nil))
+		}
+		time.Sleep(time.Minute)
+		if len(s.received) != 8 {
+			t.Errorf("%d of 8 jobs have arrived", len(s.received))
+		}
+	})
+}

@@ -95,7 +95,7 @@ func (t *Tracker) listenToPull(r *pullReader, inbox string) {
 		delete(t.pullAt, r.inbox)
 		t.act(StopListening, r.inbox)
 	}
-	r.inbox, r.isInboxReused, r.awaited = inbox, false, 0
+	r.inbox, r.isInboxReused, r.awaited, r.deletedAt = inbox, false, 0, time.Time{}
 	if inbox != "" {
 		t.pullAt[inbox] = r
 		t.act(Listen, inbox)
@@ -162,7 +162,7 @@ func (r *pullReader) handleStatus(a Answer, now time.Time) {
 		return a.Code == "409" && len(a.Description) >= len(text) && strings.EqualFold(a.Description[:len(text)], text)
 	}
 	switch {
-	case r.isDeleting(now):
+	case r.isDeleting(now), !r.deletedAt.IsZero() && isConflict("consumer deleted"): // on a slow link, that status is late
 		r.awaited = 0
 	case a.Code == "503":
 		r.refuse(now, "consumer %s has no responders: it was deleted, has expired, or its servers are away; if it is gone, "+
