@@ -13,7 +13,7 @@ import (
 
 // evidence implements position.Evidence. Only the goroutine that starts the consumers uses it.
 type evidence struct {
-	// Of the present start.
+	// Each start sets these.
 	ctx    context.Context
 	caller jsclient.Caller
 	source *jsclient.Source

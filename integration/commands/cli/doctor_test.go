@@ -76,7 +76,7 @@ func TestDoctor(t *testing.T) {
 		{"an invalid monitoring URL", []string{"orders.new", monitor + ",ftp://n2"}, 3, "want a URL"},
 		{"an invalid inbox prefix", []string{"orders.new", "-s", b.URL(), "--inbox-prefix=a.*"}, 3, "--inbox-prefix"},
 		{"a wrong password", []string{"orders.new", "-s", nats, "--user=app", "--password=wrong"}, 3, "not authorized"},
-		{"no subject", nil, 3, "doctor"},
+		{"two subjects", []string{"a", "b"}, 3, "doctor"},
 		{"a probe to a wildcard subject", []string{"orders.*", "--probe"}, 3, "wildcard"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -31,7 +31,7 @@ type scene struct {
 	lastSeq   uint64
 	lastTime  time.Time
 	server    Connection
-	consumer  *jsapi.Consumer // nil if there is none
+	consumer  *jsapi.Consumer // nil before the first start, and after a deletion
 	padding   int             // bytes in each message
 	downloads int
 

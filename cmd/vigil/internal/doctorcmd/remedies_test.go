@@ -251,6 +251,7 @@ func TestRemediesBetweenServers(t *testing.T) {
 					s.edit(t, ": jobs.a", ": other").restart(t)
 				}
 			}
+			testenv.Eventually(t, "the subscriber's reconnect", func() bool { return nc.ConnectedServerId() == n2.ID() }) // it would end a Flush
 			awaitMessage(t, n1.Server, "jobs.a", received)
 			awaitCure(t, "jobs.a", flags)
 		})
