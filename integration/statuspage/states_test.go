@@ -69,7 +69,7 @@ func testStoppedDurable(s *system) {
 	streams := s.streams()
 	streams.add(jetstream.StreamConfig{Name: "ORDERS"}, 37)
 	// These are the settings by which the doctor knows subscriber.Durable.
-	config := jetstream.ConsumerConfig{Durable: "billing", AckWait: 5 * time.Second, MaxAckPending: 256}
+	config := jetstream.ConsumerConfig{Durable: "billing", FilterSubject: "ORDERS", AckWait: 5 * time.Second, MaxAckPending: 256}
 	streams.addConsumer("ORDERS", config, 37)
 	p := s.open()
 	p.awaitFault(`billing.*they have stopped`)
