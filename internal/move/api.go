@@ -63,7 +63,8 @@ func (a api) exchange(ctx context.Context, subject string, request, response any
 	defer cancel(nil)
 	defer overdue.AfterFunc(a.conn, a.timeout, func() { cancel(context.DeadlineExceeded) })()
 	var answeredAt time.Time
-	attempts := overdue.Request{Conn: a.conn, Silence: attemptTimeout, Pause: retryInterval}
+	// With attemptTimeout alone, a copy would be sent at the very moment when a timeout of 20 s ends.
+	attempts := overdue.Request{Conn: a.conn, Silence: attemptTimeout + retryInterval, Pause: retryInterval}
 	if !repeat {
 		attempts.Silence = math.MaxInt64
 	}
